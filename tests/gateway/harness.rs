@@ -20,8 +20,8 @@ async fn bytes_arrive_as_they_were_sent() {
     let mut client = Connection::to(upstream.address()).await;
     for request in [payment(KEY), payment(KEY).chunked(7)] {
         let request = request.header("X-Twice", "a").header("x-twice", b"\xff");
-        let answer = client.exchange(&request).await;
-        assert_eq!((answer.status, answer.framing), (201, Framing::Length(9)));
+        let response = client.exchange(&request).await;
+        assert_eq!((response.status, response.framing), (201, Framing::Length(9)));
     }
     let runs = upstream.executions();
     assert_eq!(runs.len(), 2);
@@ -45,11 +45,11 @@ async fn replies_are_what_was_scripted() {
             .body("hello")
             .trailer("grpc-status", "0"),
     );
-    let answer = client.exchange(&Request::get("/")).await;
-    assert_eq!((answer.status, answer.text().as_str()), (200, "hello"));
-    assert_eq!(answer.informational, [103]);
-    assert_eq!(answer.headers.all("set-cookie").len(), 2);
-    assert_eq!(answer.trailers.one("grpc-status"), Some("0"));
+    let response = client.exchange(&Request::get("/")).await;
+    assert_eq!((response.status, response.text().as_str()), (200, "hello"));
+    assert_eq!(response.informational, [103]);
+    assert_eq!(response.headers.all("set-cookie").len(), 2);
+    assert_eq!(response.trailers.one("grpc-status"), Some("0"));
 
     let head = client.exchange(&Request::new("HEAD", "/")).await;
     assert_eq!((head.status, head.framing), (201, Framing::Empty));
@@ -68,7 +68,7 @@ async fn a_gate_delays_the_response_and_not_the_execution() {
     upstream.until_runs(1).await;
     gate.open();
     gate.passed().await;
-    assert_eq!(client.answer("POST").await.expect("an answer").status, 201);
+    assert_eq!(client.response("POST").await.expect("an answer").status, 201);
 }
 
 #[tokio::test]
@@ -85,7 +85,7 @@ async fn broken_replies_give_the_client_the_expected_error() {
         upstream.next(reply);
         let mut client = Connection::to(upstream.address()).await;
         client.send(&payment(KEY)).await.expect("the request is sent");
-        let error = client.answer("POST").await.expect_err("it was broken");
+        let error = client.response("POST").await.expect_err("it was broken");
         assert_eq!(error.kind(), expected, "{shown}");
     }
     assert_eq!(upstream.runs(), 5, "all of them were executed");
@@ -101,7 +101,7 @@ async fn a_shut_upstream_refuses_and_an_open_one_does_not() {
     assert_eq!(client.exchange(&payment(KEY)).await.status, 201);
     upstream.refuse().await;
     assert!(Connection::try_to(upstream.address()).await.is_err_and(refused));
-    assert!(client.send(&payment(KEY)).await.is_err() || client.answer("POST").await.is_err());
+    assert!(client.send(&payment(KEY)).await.is_err() || client.response("POST").await.is_err());
     upstream.open();
     Connection::to(upstream.address()).await.exchange(&payment(KEY)).await;
     assert_eq!(upstream.runs(), 2);
@@ -114,16 +114,16 @@ async fn the_redis_proxy_counts_commands_and_drops_one_reply() {
     let address = wire.url().replace("redis://", "");
     let mut redis = TcpStream::connect(&address).await.expect("the wire listens");
     redis.write_all(b"*1\r\n$4\r\nping\r\n*1\r\n$4\r\nPING\r\n").await.expect("sent");
-    let mut answer = [0; 14];
-    redis.read_exact(&mut answer).await.expect("answered");
-    assert_eq!(&answer, b"+PONG\r\n+PONG\r\n");
+    let mut response = [0; 14];
+    redis.read_exact(&mut response).await.expect("answered");
+    assert_eq!(&response, b"+PONG\r\n+PONG\r\n");
     assert_eq!(wire.commands().get("PING"), Some(&2));
 
-    wire.lose_next_answer();
+    wire.lose_next_response();
     let script = "return redis.call('SET', 'landed', '1')";
     let eval = format!("*3\r\n$4\r\nEVAL\r\n${}\r\n{script}\r\n$1\r\n0\r\n", script.len());
     redis.write_all(eval.as_bytes()).await.expect("sent");
-    assert_eq!(redis.read(&mut answer).await.unwrap_or_default(), 0, "the answer is lost");
+    assert_eq!(redis.read(&mut response).await.unwrap_or_default(), 0, "the answer is lost");
     assert_eq!(wire.lost(), 1);
     assert_eq!(store.cli(&["GET", "landed"]).trim(), "1", "and the command is not");
 }

@@ -64,7 +64,8 @@ pub struct ErasePage {
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct EraseCounts {
     pub applied: bool,
-    pub answers: u64,
+    #[serde(rename = "answers")]
+    pub responses: u64,
     pub kept_keys: u64,
     /// Records by operation.
     pub operations: BTreeMap<String, u64>,

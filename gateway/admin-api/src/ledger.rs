@@ -66,7 +66,8 @@ pub struct ShadowRoute {
     /// Requests that would have been refused although they are no plain repeat, by outcome.
     pub refusals: BTreeMap<String, u64>,
     /// Repeats, by whether the upstream gave the same response as the first time.
-    pub answers: RepeatedAnswers,
+    #[serde(rename = "answers")]
+    pub responses: RepeatedResponses,
     /// Requests for which the store or a plugin failed.
     pub not_judged: u64,
     /// Whether this policy is safe to enforce.
@@ -76,7 +77,7 @@ pub struct ShadowRoute {
 
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[schemars(inline)]
-pub struct RepeatedAnswers {
+pub struct RepeatedResponses {
     pub same: u64,
     /// Repeats with a key from the client. These are currently executed twice.
     pub other: u64,

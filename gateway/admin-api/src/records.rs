@@ -63,7 +63,8 @@ pub struct Record {
     #[schemars(pattern(TRACE_ID_PATTERN))]
     pub trace_id: Option<String>,
     /// Without its body and the values of its headers.
-    pub answer: Option<AnswerSummary>,
+    #[serde(rename = "answer")]
+    pub response: Option<ResponseSummary>,
     /// With `by=execution`: the other records of its execution that have an unknown outcome.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Vec<OtherRecord>")]
@@ -81,7 +82,7 @@ pub struct OtherRecord {
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[schemars(inline)]
 #[serde(untagged)]
-pub enum AnswerSummary {
+pub enum ResponseSummary {
     Kept {
         status: u16,
         #[schemars(extend("const" = true))]

@@ -29,8 +29,8 @@ pub struct ResolveRequest {
     /// `never-happened` frees the key: the next retry runs.
     pub outcome: RequestedOutcome,
     /// What retries get; with `completed` only.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub answer: Option<SuppliedAnswer>,
+    #[serde(rename = "answer", skip_serializing_if = "Option::is_none")]
+    pub response: Option<SuppliedResponse>,
     /// Only if the record still has this fence.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fence: Option<u64>,
@@ -46,7 +46,7 @@ pub struct ResolveRequest {
 #[derive(Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, expecting = "an object with `status`")]
 #[schemars(inline)]
-pub struct SuppliedAnswer {
+pub struct SuppliedResponse {
     #[schemars(range(min = 200, max = 599))]
     pub status: u16,
     /// Name and value.

@@ -165,7 +165,8 @@ pub struct ProbeSettings {
     pub timeout: String,
     pub tries: u32,
     pub pause: String,
-    pub answer: String,
+    #[serde(rename = "answer")]
+    pub response: String,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]

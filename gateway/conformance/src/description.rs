@@ -73,13 +73,13 @@ impl Default for Create {
     }
 }
 
-/// How to count: a GET whose answer is a number, or a list.
+/// How to count: a GET whose response is a number, or a list.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Count {
     /// Path and query at the target, or a whole URL.
     pub path: String,
-    /// Where in a JSON answer the number or the list is, such as `/data/total`.
+    /// Where in a JSON response the number or the list is, such as `/data/total`.
     #[serde(default)]
     pub at: String,
 }

@@ -33,7 +33,7 @@ pub struct Settings {
     pub mistake: Option<String>,
     /// Whether it looks at keys and clients at all.
     pub protects: bool,
-    /// How long it keeps its answers.
+    /// How long it keeps its responses.
     pub retention: Duration,
     /// Whether time advances only by [`Clock::pause`], which makes tests deterministic.
     pub stands_still: bool,
@@ -112,7 +112,7 @@ impl Clock for Example {
 
     fn head_start(&self, cut: Cut) {
         let mut state = self.service.state();
-        while cut == Cut::BeforeAnswer && state.arrived == 0 {
+        while cut == Cut::BeforeResponse && state.arrived == 0 {
             self.service.changed.wait(&mut state);
         }
     }

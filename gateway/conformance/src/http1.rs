@@ -12,13 +12,13 @@ use std::time::{Duration, Instant};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
-/// How long an answer may take, from the first byte of the request to the last one of the answer.
+/// How long a response may take, from the first byte of the request to the last one of the response.
 pub const ANSWER_WITHIN: Duration = Duration::from_secs(60);
 /// How long it may take to connect.
 pub const CONNECT_WITHIN: Duration = Duration::from_secs(10);
 /// How long the head of a message may be, in bytes.
 pub const HEAD_BYTES_MAX: u64 = 64 * 1024;
-/// How many header lines an answer may have.
+/// How many header lines a response may have.
 pub const HEADERS_MAX: usize = 128;
 /// How long the body of a message may be, in bytes.
 pub const BODY_BYTES_MAX: u64 = 16 * 1024 * 1024;
@@ -51,7 +51,7 @@ pub struct Request {
 
 /// An HTTP response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Answer {
+pub struct Response {
     /// The status.
     pub status: u16,
     /// Its header lines, with names in lower case.
@@ -65,8 +65,8 @@ pub struct Answer {
 pub enum Cut {
     /// When half of the body was sent.
     InRequest,
-    /// When the request was sent whole, before its answer is read.
-    BeforeAnswer,
+    /// When the request was sent whole, before its response is read.
+    BeforeResponse,
 }
 
 impl Server {
@@ -92,20 +92,20 @@ impl Server {
         Ok((server, uri.path_and_query().map_or("/", |path| path.as_str()).to_owned()))
     }
 
-    /// Sends a request and reads its answer.
-    pub fn exchange(&self, request: &Request) -> io::Result<Answer> {
-        self.exchange_timed(request).map(|(answer, _)| answer)
+    /// Sends a request and reads its response.
+    pub fn exchange(&self, request: &Request) -> io::Result<Response> {
+        self.exchange_timed(request).map(|(response, _)| response)
     }
 
-    /// As [`Server::exchange`], with the time from the last byte of the request to the end of the answer.
-    pub fn exchange_timed(&self, request: &Request) -> io::Result<(Answer, Range<Instant>)> {
+    /// As [`Server::exchange`], with the time from the last byte of the request to the end of the response.
+    pub fn exchange_timed(&self, request: &Request) -> io::Result<(Response, Range<Instant>)> {
         let mut connection = self.speak(self.connect_tcp()?)?;
         // A server may refuse a request before it has read all of it. So a write error counts only if no response
         // can be read.
         let sent = connection.write_all(&request.bytes(self)).and_then(|()| connection.flush());
         let sent_at = Instant::now();
-        let answer = read_answer(&mut BufReader::new(connection));
-        Ok((answer.map_err(|error| sent.err().unwrap_or(error))?, sent_at..Instant::now()))
+        let response = read_response(&mut BufReader::new(connection));
+        Ok((response.map_err(|error| sent.err().unwrap_or(error))?, sent_at..Instant::now()))
     }
 
     /// Sends a request as far as `cut` says, waits with `pause`, and closes the connection.
@@ -226,7 +226,7 @@ impl Request {
     }
 }
 
-impl Answer {
+impl Response {
     /// The first value of this header. `name` must be in lower case.
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers
@@ -266,17 +266,17 @@ pub(crate) fn read_head(reader: &mut impl BufRead) -> io::Result<Vec<u8>> {
     Ok(head)
 }
 
-fn read_answer(reader: &mut impl BufRead) -> io::Result<Answer> {
-    let mut answer = loop {
-        let answer = parse_head(&read_head(reader)?)?;
-        // Informational answers come before the one that counts.
-        if !(100..200).contains(&answer.status) {
-            break answer;
+fn read_response(reader: &mut impl BufRead) -> io::Result<Response> {
+    let mut response = loop {
+        let response = parse_head(&read_head(reader)?)?;
+        // Informational responses come before the one that counts.
+        if !(100..200).contains(&response.status) {
+            break response;
         }
     };
-    let header = |name| answer.header(name).map(str::to_ascii_lowercase);
+    let header = |name| response.header(name).map(str::to_ascii_lowercase);
     let mut body = Vec::new();
-    if matches!(answer.status, 204 | 304) {
+    if matches!(response.status, 204 | 304) {
     } else if header("transfer-encoding").is_some_and(|coding| coding.ends_with("chunked")) {
         read_chunks(reader, &mut body)?;
     } else if let Some(length) = header("content-length") {
@@ -285,11 +285,11 @@ fn read_answer(reader: &mut impl BufRead) -> io::Result<Answer> {
     } else {
         reader.take(BODY_BYTES_MAX).read_to_end(&mut body)?;
     }
-    answer.body = body;
-    Ok(answer)
+    response.body = body;
+    Ok(response)
 }
 
-fn parse_head(head: &[u8]) -> io::Result<Answer> {
+fn parse_head(head: &[u8]) -> io::Result<Response> {
     let mut lines = [httparse::EMPTY_HEADER; HEADERS_MAX];
     let mut parsed = httparse::Response::new(&mut lines);
     let status = parsed.parse(head).map_err(|error| wrong(&error.to_string()))?;
@@ -299,7 +299,7 @@ fn parse_head(head: &[u8]) -> io::Result<Answer> {
     let line = |line: &httparse::Header<'_>| {
         (line.name.to_ascii_lowercase(), String::from_utf8_lossy(line.value).into_owned())
     };
-    Ok(Answer { status, headers: parsed.headers.iter().map(line).collect(), body: Vec::new() })
+    Ok(Response { status, headers: parsed.headers.iter().map(line).collect(), body: Vec::new() })
 }
 
 pub(crate) fn read_chunks(reader: &mut impl BufRead, body: &mut Vec<u8>) -> io::Result<()> {
@@ -338,20 +338,20 @@ fn wrong(why: &str) -> io::Error {
 mod tests {
     use super::*;
 
-    fn read(text: &str) -> io::Result<Answer> {
-        read_answer(&mut text.as_bytes())
+    fn read(text: &str) -> io::Result<Response> {
+        read_response(&mut text.as_bytes())
     }
 
     #[test]
-    fn every_framing_of_an_answer_is_read() {
+    fn every_framing_of_a_response_is_read() {
         for text in [
             "HTTP/1.1 201 Created\r\nContent-Length: 2\r\n\r\nok",
             "HTTP/1.1 201 Created\r\n\r\nok",
             "HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 201 Created\r\ncontent-length: 2\r\n\r\nok",
             "HTTP/1.1 201 Created\r\nTransfer-Encoding: chunked\r\n\r\n1\r\no\r\n1;a=b\r\nk\r\n0\r\n\r\n",
         ] {
-            let answer = read(text).expect(text);
-            assert_eq!((answer.status, answer.body.as_slice()), (201, &b"ok"[..]), "{text}");
+            let response = read(text).expect(text);
+            assert_eq!((response.status, response.body.as_slice()), (201, &b"ok"[..]), "{text}");
         }
     }
 
@@ -363,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_breaks_off_is_an_error() {
+    fn a_response_that_breaks_off_is_an_error() {
         for text in [
             "",
             "HTTP/1.1 201 Created\r\nContent-Le",

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 
 use crate::attempt::{Attempt, Caller, uuid};
 use crate::description::{Description, UNIQUE};
-use crate::http1::{Answer, Cut, Request, Server};
+use crate::http1::{Cut, Request, Response, Server};
 
 /// How many requests are sent at the same time.
 pub const REQUESTS_TOGETHER: usize = 8;
@@ -104,8 +104,8 @@ pub struct Trial<'a> {
     setting: &'a RunContext<'a>,
     steps: Mutex<Vec<String>>,
     /// The distinct bodies of successful responses, by `Attempt::unique`. Without `[count]`, they are counted.
-    answers: Mutex<BTreeMap<String, BTreeSet<Vec<u8>>>>,
-    /// The longest time that an answer has taken.
+    responses: Mutex<BTreeMap<String, BTreeSet<Vec<u8>>>>,
+    /// The longest time that a response has taken.
     longest: Mutex<Duration>,
     /// What is missing for a pass.
     doubt: OnceLock<String>,
@@ -117,7 +117,7 @@ impl<'a> Trial<'a> {
         Self {
             setting,
             steps: Mutex::default(),
-            answers: Mutex::default(),
+            responses: Mutex::default(),
             longest: Mutex::default(),
             doubt: OnceLock::new(),
         }
@@ -227,50 +227,50 @@ impl<'a> Trial<'a> {
         }
     }
 
-    /// Sends a request and reads the answer.
-    pub fn send(&self, attempt: &Attempt) -> Result<Answer, Stop> {
-        self.send_timed(attempt).map(|(answer, _)| answer)
+    /// Sends a request and reads the response.
+    pub fn send(&self, attempt: &Attempt) -> Result<Response, Stop> {
+        self.send_timed(attempt).map(|(response, _)| response)
     }
 
-    fn send_timed(&self, attempt: &Attempt) -> Result<(Answer, Range<Instant>), Stop> {
+    fn send_timed(&self, attempt: &Attempt) -> Result<(Response, Range<Instant>), Stop> {
         let request = attempt.request(self.description());
-        let (answer, waited) = self.exchange(&self.setting.server, &request, attempt)?;
-        if answer.is_success() {
-            let mut answers = self.answers.lock();
-            answers.entry(attempt.unique.clone()).or_default().insert(answer.body.clone());
+        let (response, waited) = self.exchange(&self.setting.server, &request, attempt)?;
+        if response.is_success() {
+            let mut responses = self.responses.lock();
+            responses.entry(attempt.unique.clone()).or_default().insert(response.body.clone());
         }
         let mut longest = self.longest.lock();
         *longest = (*longest).max(waited.end - waited.start);
-        Ok((answer, waited))
+        Ok((response, waited))
     }
 
     /// As [`Trial::send`], for a first attempt that has to succeed.
-    pub fn create(&self, attempt: &Attempt) -> Result<Answer, Stop> {
-        let answer = self.send(attempt)?;
-        if answer.is_success() {
-            return Ok(answer);
+    pub fn create(&self, attempt: &Attempt) -> Result<Response, Stop> {
+        let response = self.send(attempt)?;
+        if response.is_success() {
+            return Ok(response);
         }
-        Err(Stop::Failed(format!("the first request got the status {}", answer.status)))
+        Err(Stop::Failed(format!("the first request got the status {}", response.status)))
     }
 
     /// Sends it until the server no longer says "wait".
-    pub fn until_answered(&self, attempt: &Attempt) -> Result<Answer, Stop> {
-        let mut answer = self.send(attempt)?;
+    pub fn until_answered(&self, attempt: &Attempt) -> Result<Response, Stop> {
+        let mut response = self.send(attempt)?;
         for pause in PAUSES_MS.map(Duration::from_millis) {
-            if !answer.says_wait() {
+            if !response.says_wait() {
                 break;
             }
             self.pause(pause);
-            answer = self.send(attempt)?;
+            response = self.send(attempt)?;
         }
-        Ok(answer)
+        Ok(response)
     }
 
     /// Sends requests at the same time, each over its own connection. The case passes only if they overlap.
-    pub fn together(&self, attempts: &[Attempt]) -> Result<Vec<Answer>, Stop> {
+    pub fn together(&self, attempts: &[Attempt]) -> Result<Vec<Response>, Stop> {
         self.setting.clock.meet(attempts.len());
         let start = &Barrier::new(attempts.len());
-        let answers: Result<Vec<(Answer, Range<Instant>)>, Stop> = thread::scope(|scope| {
+        let responses: Result<Vec<(Response, Range<Instant>)>, Stop> = thread::scope(|scope| {
             let send = |attempt| {
                 scope.spawn(move || {
                     start.wait();
@@ -284,15 +284,15 @@ impl<'a> Trial<'a> {
             running.into_iter().map(join).collect()
         });
         self.setting.clock.meet(1);
-        let answers = answers?;
+        let responses = responses?;
         // The requests overlapped if the first success came well after the last request was sent.
-        let all_sent = answers.iter().map(|(_, waited)| waited.start).max();
-        let succeeded = answers.iter().filter(|(answer, _)| answer.is_success());
+        let all_sent = responses.iter().map(|(_, waited)| waited.start).max();
+        let succeeded = responses.iter().filter(|(response, _)| response.is_success());
         let ended = succeeded.map(|(_, waited)| waited.end).min();
         let went_on =
             ended.zip(all_sent).map(|(ended, sent)| ended.saturating_duration_since(sent));
         self.needs_running(went_on.is_some_and(|went_on| self.setting.clock.have_met(went_on)));
-        Ok(answers.into_iter().map(|(answer, _)| answer).collect())
+        Ok(responses.into_iter().map(|(response, _)| response).collect())
     }
 
     /// Sends a request, and closes the connection at the point that `cut` names.
@@ -300,7 +300,7 @@ impl<'a> Trial<'a> {
         let request = attempt.request(self.description());
         let place = match cut {
             Cut::InRequest => "closed after half of the body",
-            Cut::BeforeAnswer => "closed before the response",
+            Cut::BeforeResponse => "closed before the response",
         };
         self.spend_one()?;
         self.note(format!("{} → {place}", self.line(&request, attempt)));
@@ -308,7 +308,7 @@ impl<'a> Trial<'a> {
             return Ok(());
         }
         let RunContext { clock, server, .. } = self.setting;
-        let is_whole = cut == Cut::BeforeAnswer;
+        let is_whole = cut == Cut::BeforeResponse;
         // A request that was sent whole is still running when its retry arrives. That makes two concurrent ones.
         clock.meet(1 + usize::from(is_whole));
         let failed = |error| Stop::Failed(format!("{} {}: {error}", request.method, request.path));
@@ -339,18 +339,18 @@ impl<'a> Trial<'a> {
             }
         };
         let failed = |error| Stop::Failed(format!("{} {}: {error}", request.method, request.path));
-        self.setting.server.cut(&request, Cut::BeforeAnswer, until_created).map_err(failed)?;
+        self.setting.server.cut(&request, Cut::BeforeResponse, until_created).map_err(failed)?;
         expect(created? > 0, "the first request had no effect").map(drop)
     }
 
     /// Sends a request that the description does not have, as a part of this operation.
-    pub(crate) fn send_request(&self, request: &Request, of: &Attempt) -> Result<Answer, Stop> {
-        self.exchange(&self.setting.server, request, of).map(|(answer, _)| answer)
+    pub(crate) fn send_request(&self, request: &Request, of: &Attempt) -> Result<Response, Stop> {
+        self.exchange(&self.setting.server, request, of).map(|(response, _)| response)
     }
 
     /// How many things the operation has created, as its sender can see it.
     ///
-    /// A server can replay its answer and run the operation again. Such an execution ends after its answer,
+    /// A server can replay its response and run the operation again. Such an execution ends after its response,
     /// so the count waits for as long as an execution takes.
     pub fn created(&self, attempt: &Attempt) -> Result<u64, Stop> {
         if self.description().count.is_some() && !self.setting.dry {
@@ -374,8 +374,8 @@ impl<'a> Trial<'a> {
         if self.description().count.is_some() {
             return self.count_with(attempt, false);
         }
-        let answers = self.answers.lock();
-        Ok(answers.get(&attempt.unique).map_or(0, |answers| answers.len() as u64))
+        let responses = self.responses.lock();
+        Ok(responses.get(&attempt.unique).map_or(0, |responses| responses.len() as u64))
     }
 
     /// Asks the server for the count; with the operation's key if `keyed`, which must change nothing.
@@ -393,15 +393,15 @@ impl<'a> Trial<'a> {
             headers.extend(attempt.keys.iter().map(|key| (attempt.header.clone(), key.clone())));
         }
         let request = Request { method: "GET".to_owned(), path, headers, body: Vec::new() };
-        let (answer, _) = self.exchange(&server, &request, attempt)?;
+        let (response, _) = self.exchange(&server, &request, attempt)?;
         if self.setting.dry {
             return Ok(0);
         }
-        number_in(&answer, &count.at).ok_or_else(|| {
+        number_in(&response, &count.at).ok_or_else(|| {
             let where_ = if count.at.is_empty() { "in it" } else { &count.at };
             Stop::Failed(format!(
                 "count: the response to GET {} has the status {} and no number or list {where_}",
-                request.path, answer.status
+                request.path, response.status
             ))
         })
     }
@@ -411,18 +411,18 @@ impl<'a> Trial<'a> {
         server: &Server,
         request: &Request,
         of: &Attempt,
-    ) -> Result<(Answer, Range<Instant>), Stop> {
+    ) -> Result<(Response, Range<Instant>), Stop> {
         self.spend_one()?;
         let line = self.line(request, of);
         if self.setting.dry {
             self.note(line);
             let now = Instant::now();
-            return Ok((Answer { status: 201, ..Answer::default() }, now..now));
+            return Ok((Response { status: 201, ..Response::default() }, now..now));
         }
         match server.exchange_timed(request) {
-            Ok((answer, waited)) => {
-                self.note(format!("{line} → {}, {} bytes", answer.status, answer.body.len()));
-                Ok((answer, waited))
+            Ok((response, waited)) => {
+                self.note(format!("{line} → {}, {} bytes", response.status, response.body.len()));
+                Ok((response, waited))
             }
             Err(error) => {
                 self.note(format!("{line} → {error}"));
@@ -472,12 +472,12 @@ pub(crate) fn untried(needs: &str) -> Stop {
 }
 
 /// The number at the JSON pointer `at` in the response, or the length of the list there. A 404 counts as zero.
-fn number_in(answer: &Answer, at: &str) -> Option<u64> {
-    if answer.status == 404 {
+fn number_in(response: &Response, at: &str) -> Option<u64> {
+    if response.status == 404 {
         return Some(0);
     }
-    let body: serde_json::Value = serde_json::from_slice(&answer.body).ok()?;
-    let found = body.pointer(at).filter(|_| answer.is_success())?;
+    let body: serde_json::Value = serde_json::from_slice(&response.body).ok()?;
+    let found = body.pointer(at).filter(|_| response.is_success())?;
     found.as_u64().or_else(|| found.as_array().map(|list| list.len() as u64))
 }
 
@@ -497,8 +497,8 @@ mod tests {
             (200, "<p>3</p>", "", None),
             (500, "3", "", None),
         ] {
-            let answer = Answer { status, headers: Vec::new(), body: body.into() };
-            assert_eq!(number_in(&answer, at), number, "{status} {body} {at}");
+            let response = Response { status, headers: Vec::new(), body: body.into() };
+            assert_eq!(number_in(&response, at), number, "{status} {body} {at}");
         }
     }
 }

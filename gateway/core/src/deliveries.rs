@@ -43,7 +43,7 @@ struct Entry {
 enum Delivery {
     /// No client got the response, so the record is kept for longer than its usual `retention`.
     Pending { retention: Duration },
-    /// A client was handed the answer.
+    /// A client was handed the response.
     Done {
         /// If the delivery was pending: when the usual retention ends, by the store's clock.
         retention_ends: Option<Timestamp>,
@@ -116,7 +116,7 @@ impl Deliveries {
         }
     }
 
-    /// Whether a client was handed the answer of `execution`.
+    /// Whether a client was handed the response of `execution`.
     pub fn is_delivered(&self, execution: &ExecutionId) -> bool {
         matches!(self.find(execution), Some(Delivery::Done { .. }))
     }
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_follows_only_the_answers_that_were_delivered_when_it_arrived() {
+    fn a_write_follows_only_the_responses_that_were_delivered_when_it_arrived() {
         let mut list = Deliveries::default();
         list.postpone(A, Duration::from_micros(10), LATER);
         let before = list.clone();
@@ -269,7 +269,7 @@ mod tests {
         for state in [
             State::Claimed { lease_until: at },
             State::Dispatched { lease_until: at },
-            State::Unknown { at, reason, answer: None },
+            State::Unknown { at, reason, response: None },
             State::Expired { at },
         ] {
             assert_eq!(followed().evidence(&A, &record(state), Timestamp(5), true), None);

@@ -11,7 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::identity::Fingerprint;
-use crate::record::{Answer, Claim, Fence, OwnerToken, StateName, TombstoneReason, UnknownReason};
+use crate::record::{
+    Claim, Fence, OwnerToken, StateName, StoredResponse, TombstoneReason, UnknownReason,
+};
 use crate::time::Timestamp;
 
 /// What a later caller may do with a key whose outcome is unknown.
@@ -71,10 +73,10 @@ pub enum ReserveVerdict {
         /// The time left of its lease.
         lease_left: Duration,
     },
-    /// The request is finished, and its answer is stored.
+    /// The request is finished, and its response is stored.
     Replay {
-        /// The stored answer.
-        answer: Answer,
+        /// The stored response.
+        response: StoredResponse,
         /// When it finished.
         at: Timestamp,
         /// The time from reservation to finish.
@@ -82,11 +84,11 @@ pub enum ReserveVerdict {
         /// How much retention is left.
         expires_in: Duration,
     },
-    /// The request is finished, but its answer was not stored.
+    /// The request is finished, but its response was not stored.
     NotKept {
         /// The upstream's status.
         status: u16,
-        /// Why the answer was not stored.
+        /// Why the response was not stored.
         reason: TombstoneReason,
         /// How much retention is left.
         expires_in: Duration,
@@ -95,8 +97,8 @@ pub enum ReserveVerdict {
     Unknown {
         /// Why the outcome is unknown.
         reason: UnknownReason,
-        /// The ambiguous answer, if there was one.
-        answer: Option<Answer>,
+        /// The ambiguous response, if there was one.
+        response: Option<StoredResponse>,
     },
     /// The key was used and its record has expired. The fingerprint is not compared, and the key
     /// stays refused.
@@ -185,21 +187,21 @@ pub enum ReassertVerdict {
 /// How an execution ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ending {
-    /// Store the answer and replay it. It is shared because the write may need a retry.
-    Completed(Arc<Answer>),
-    /// Finished, but the answer is not stored.
+    /// Store the response and replay it. It is shared because the write may need a retry.
+    Completed(Arc<StoredResponse>),
+    /// Finished, but the response is not stored.
     Tombstone {
         /// The upstream's status.
         status: u16,
-        /// Why the answer is not stored.
+        /// Why the response is not stored.
         reason: TombstoneReason,
     },
     /// The request may have been sent, and its outcome is unknown.
     Unknown {
         /// Why the outcome is unknown.
         reason: UnknownReason,
-        /// The ambiguous answer, if there was one.
-        answer: Option<Answer>,
+        /// The ambiguous response, if there was one.
+        response: Option<StoredResponse>,
     },
 }
 
@@ -251,9 +253,9 @@ pub enum ReleaseVerdict {
 /// What an operator or a probe decides about a key, usually one with an unknown outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Resolution {
-    /// The request was executed, with this answer.
-    Done(Answer),
-    /// The request was executed, and its answer is not available.
+    /// The request was executed, with this response.
+    Done(StoredResponse),
+    /// The request was executed, and its response is not available.
     DoneNotKept {
         /// The upstream's status, as far as it is known.
         status: u16,

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use crate::event::{Resolution, Resolve};
 use crate::proof::Proof;
-use crate::record::{Answer, Fence, Record, State, UnknownReason};
+use crate::record::{Fence, Record, State, StoredResponse, UnknownReason};
 use crate::time::Timestamp;
 
 /// A digest of a key without its caller.
@@ -270,10 +270,10 @@ impl CheckedResolve {
     pub fn completed(
         fence: Option<Fence>,
         status: u16,
-        answer: Option<Answer>,
+        response: Option<StoredResponse>,
         retention: Duration,
     ) -> Self {
-        let resolution = answer.map_or(Resolution::DoneNotKept { status }, Resolution::Done);
+        let resolution = response.map_or(Resolution::DoneNotKept { status }, Resolution::Done);
         Self { event: Resolve { fence, resolution, retention }, proof: None }
     }
 

@@ -94,7 +94,7 @@ pub fn sent_is_never_taken_over(step: &Step<'_>) -> bool {
     }
 }
 
-/// R2: a replay returns the stored answer, and only for the same fingerprint.
+/// R2: a replay returns the stored response, and only for the same fingerprint.
 pub fn replay_is_the_record(step: &Step<'_>) -> bool {
     let Verdict::Reserve(verdict) = step.verdict else { return true };
     let Event::Reserve(reserve) = step.event else { return false };
@@ -102,10 +102,10 @@ pub fn replay_is_the_record(step: &Step<'_>) -> bool {
         step.live_before().is_none_or(|record| record.fingerprint == reserve.fingerprint);
     match verdict {
         ReserveVerdict::Mismatch => !same_request,
-        ReserveVerdict::Replay { answer, .. } => {
+        ReserveVerdict::Replay { response, .. } => {
             same_request
                 && step.live_before().is_some_and(|record| {
-                    matches!(&record.state, State::Completed { answer: stored, .. } if stored == answer)
+                    matches!(&record.state, State::Completed { response: stored, .. } if stored == response)
                 })
         }
         ReserveVerdict::Proceed { .. }
@@ -149,7 +149,7 @@ pub fn stale_owner_changes_nothing(step: &Step<'_>) -> bool {
 }
 
 /// R5: a completed record or a tombstone does not change until its retention ends or an operator
-/// forgets it. Only a resolution without an answer gives way to the answer of its execution.
+/// forgets it. Only a resolution without a response gives way to the response of its execution.
 pub fn finished_is_never_rewritten(step: &Step<'_>) -> bool {
     let Some(record) = step.live_before() else { return true };
     if let Event::Resolve(Resolve { resolution: Resolution::Forgotten, .. }) = step.event {

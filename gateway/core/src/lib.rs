@@ -1,6 +1,6 @@
 //! The reservation protocol of Oncegate.
 //!
-//! A client that got no answer sends its request again. This crate decides what the second
+//! A client that got no response sends its request again. This crate decides what the second
 //! request may do, and nothing else: it takes the time, the stored record and an event, and
 //! returns what to write and the verdict for the caller. It performs no I/O, reads no clock, makes
 //! no random number and never logs.
@@ -22,7 +22,7 @@
 //!
 //! - **R1** within retention, at most one execution per identity, unless the route opted in to
 //!   `retry`;
-//! - **R2** a replay is the recorded answer, and only for the same fingerprint;
+//! - **R2** a replay is the recorded response, and only for the same fingerprint;
 //! - **R3** fences rise with every new reservation;
 //! - **R4** a stale owner changes nothing;
 //! - **R5** a finished record is never rewritten within its retention;
@@ -52,7 +52,8 @@ pub use key::{Key, KeyError, Operation};
 pub use meaning::{Meaning, may_release};
 pub use proof::{Judgement, Proof};
 pub use record::{
-    Answer, Claim, Fence, OwnerToken, Record, State, StateName, TombstoneReason, UnknownReason,
+    Claim, Fence, OwnerToken, Record, State, StateName, StoredResponse, TombstoneReason,
+    UnknownReason,
 };
 pub use time::Timestamp;
 pub use transition::{Next, transition};

@@ -4,7 +4,7 @@
 /// The meaning of an upstream answer, as decided by its status, a table or a plugin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Meaning {
-    /// The answer is final: store it and replay it.
+    /// The response is final: store it and replay it.
     Store,
     /// The request was not executed: release the key.
     Release,
@@ -12,7 +12,7 @@ pub enum Meaning {
     Unknown,
 }
 
-/// Whether an answer with this status may release a key.
+/// Whether a response with this status may release a key.
 ///
 /// A success never may. Nor may a redirect that is followed by GET, because that is how a form's
 /// POST succeeds. 307 and 308 may: they ask for the same request to be sent elsewhere.

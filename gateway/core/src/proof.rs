@@ -181,7 +181,7 @@ proofs! {
 /// A [`Meaning`] in which a release has its proof.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Judgement {
-    /// The answer is final.
+    /// The response is final.
     Store,
     /// The request was not executed.
     Release(Proof),
@@ -208,7 +208,7 @@ impl Judgement {
         }
     }
 
-    /// Turns a release into `Unknown`. Used when the answer shows that the request may have run,
+    /// Turns a release into `Unknown`. Used when the response shows that the request may have run,
     /// which overrides every proof.
     pub fn without_release(self) -> Self {
         match self {

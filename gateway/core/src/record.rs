@@ -29,9 +29,9 @@ pub struct Claim {
     pub fence: Fence,
 }
 
-/// An upstream's whole answer, as it will be replayed.
+/// An upstream's whole response, as it will be replayed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer {
+pub struct StoredResponse {
     /// HTTP status, 200 to 599.
     pub status: u16,
     /// Header lines in order, name in lower case, value byte for byte.
@@ -50,7 +50,7 @@ pub enum UnknownReason {
     UpstreamTimeout,
     /// The connection broke after the first byte was sent.
     ConnectionLost,
-    /// The upstream's answer was cut short or malformed.
+    /// The upstream's response was cut short or malformed.
     BrokenAnswer,
     /// The upstream answered with a status that the route calls ambiguous.
     AmbiguousStatus,
@@ -95,18 +95,18 @@ impl UnknownReason {
     }
 }
 
-/// Why a finished execution has no stored answer.
+/// Why a finished execution has no stored response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum TombstoneReason {
     /// Larger than the route's `max_answer`.
     TooLarge,
-    /// An event stream, or another answer that has no end of its own.
+    /// An event stream, or another response that has no end of its own.
     Streamed,
-    /// The answer had trailers.
+    /// The response had trailers.
     Trailers,
-    /// The route or the upstream asked not to store the answer.
+    /// The route or the upstream asked not to store the response.
     ToldNotTo,
-    /// An operator or a probe resolved the key as executed, without an answer.
+    /// An operator or a probe resolved the key as executed, without a response.
     Resolved,
 }
 
@@ -145,20 +145,20 @@ pub enum State {
         /// From this moment on the owner counts as lost; the record itself stays.
         lease_until: Timestamp,
     },
-    /// Finished, with a stored answer.
+    /// Finished, with a stored response.
     Completed {
         /// When it finished.
         at: Timestamp,
-        /// The upstream's answer.
-        answer: Answer,
+        /// The upstream's response.
+        response: StoredResponse,
     },
-    /// Finished, but the answer is not stored.
+    /// Finished, but the response is not stored.
     Tombstone {
         /// When it finished.
         at: Timestamp,
         /// The upstream's status.
         status: u16,
-        /// Why the answer is not stored.
+        /// Why the response is not stored.
         reason: TombstoneReason,
     },
     /// The request may have been sent, and its outcome is unknown.
@@ -168,8 +168,8 @@ pub enum State {
         at: Timestamp,
         /// Why the outcome is unknown.
         reason: UnknownReason,
-        /// The ambiguous answer, if there was one.
-        answer: Option<Answer>,
+        /// The ambiguous response, if there was one.
+        response: Option<StoredResponse>,
     },
     /// The retention is over. Only the fact that the key was used remains. See [`Record::marker`].
     Expired {
@@ -247,7 +247,7 @@ impl Record {
     /// The marker that replaces this record after its retention, on routes that refuse expired
     /// keys.
     ///
-    /// It has the last claim and the end of the refusal, but no answer. `None` if `refuse_for` is
+    /// It has the last claim and the end of the refusal, but no response. `None` if `refuse_for` is
     /// zero, if nothing was sent, or if this is a marker already.
     pub fn marker(&self) -> Option<Self> {
         let sent = !matches!(self.state, State::Claimed { .. } | State::Expired { .. });

@@ -59,7 +59,7 @@ fn live(now: Timestamp, record: Option<&Record>) -> Option<Cow<'_, Record>> {
 }
 
 /// Requests the right to execute. The fingerprint is compared first, so a reused key never gets
-/// `Busy` or another request's answer.
+/// `Busy` or another request's response.
 pub fn reserve(now: Timestamp, record: Option<&Record>, event: &Reserve) -> (Next, ReserveVerdict) {
     let Some(record) = live(now, record) else {
         // An expired record may still be stored. The new fence must be higher than its fence.
@@ -94,9 +94,9 @@ pub fn reserve(now: Timestamp, record: Option<&Record>, event: &Reserve) -> (Nex
                 OnUnknown::Retry => grant(now, Some(record.claim.fence), event),
             }
         }
-        State::Completed { at, answer } => {
+        State::Completed { at, response } => {
             let verdict = ReserveVerdict::Replay {
-                answer: answer.clone(),
+                response: response.clone(),
                 at: *at,
                 ran_for: at.since(record.reserved_at),
                 expires_in: record.expires_at.since(now),
@@ -108,9 +108,10 @@ pub fn reserve(now: Timestamp, record: Option<&Record>, event: &Reserve) -> (Nex
             let verdict = ReserveVerdict::NotKept { status: *status, reason: *reason, expires_in };
             (Next::Keep, verdict)
         }
-        State::Unknown { reason, answer, .. } => match event.on_unknown {
+        State::Unknown { reason, response, .. } => match event.on_unknown {
             OnUnknown::Hold => {
-                let verdict = ReserveVerdict::Unknown { reason: *reason, answer: answer.clone() };
+                let verdict =
+                    ReserveVerdict::Unknown { reason: *reason, response: response.clone() };
                 (Next::Keep, verdict)
             }
             OnUnknown::Retry => grant(now, Some(record.claim.fence), event),
@@ -153,11 +154,11 @@ fn busy(now: Timestamp, record: &Record, lease_until: Timestamp) -> ReserveVerdi
 fn abandon(record: &Record, lease_until: Timestamp, retention: Duration) -> (Next, ReserveVerdict) {
     let reason = UnknownReason::LeaseOver;
     let next = Next::Write(Record {
-        state: State::Unknown { at: lease_until, reason, answer: None },
+        state: State::Unknown { at: lease_until, reason, response: None },
         expires_at: record.expires_at.max(lease_until.after(retention)),
         ..record.clone()
     });
-    (next, ReserveVerdict::Unknown { reason, answer: None })
+    (next, ReserveVerdict::Unknown { reason, response: None })
 }
 
 /// An unfinished record outlives its lease by the whole retention. So later callers see the expired
@@ -259,7 +260,7 @@ pub fn reassert(
 }
 
 /// Records how an execution ended. A late ending still replaces an unknown record of the same
-/// owner, and a late answer replaces a resolution without one. A repeated ending changes nothing. A
+/// owner, and a late response replaces a resolution without one. A repeated ending changes nothing. A
 /// missing record is written again, with the verdict `Restored`.
 pub fn finish(now: Timestamp, record: Option<&Record>, event: &Finish) -> (Next, FinishVerdict) {
     let Some(record) = live(now, record) else {
@@ -293,11 +294,11 @@ fn finished(now: Timestamp, reserved_at: Timestamp, event: &Finish) -> Record {
         expires_at: now.after(event.retention),
         refuse_for: event.refuse_for,
         state: match event.ending.clone() {
-            Ending::Completed(answer) => {
-                State::Completed { at: now, answer: Arc::unwrap_or_clone(answer) }
+            Ending::Completed(response) => {
+                State::Completed { at: now, response: Arc::unwrap_or_clone(response) }
             }
             Ending::Tombstone { status, reason } => State::Tombstone { at: now, status, reason },
-            Ending::Unknown { reason, answer } => State::Unknown { at: now, reason, answer },
+            Ending::Unknown { reason, response } => State::Unknown { at: now, reason, response },
         },
     }
 }
@@ -347,7 +348,7 @@ pub fn resolve(now: Timestamp, record: Option<&Record>, event: &Resolve) -> (Nex
         Resolution::NeverHappened | Resolution::Forgotten => {
             return (Next::Remove, ResolveVerdict::Resolved);
         }
-        Resolution::Done(answer) => State::Completed { at: now, answer: answer.clone() },
+        Resolution::Done(response) => State::Completed { at: now, response: response.clone() },
         Resolution::DoneNotKept { status } => {
             State::Tombstone { at: now, status: *status, reason: TombstoneReason::Resolved }
         }

@@ -55,7 +55,7 @@ pub use self::metrics::{ConnectionMetrics, Refusals};
 pub use self::observer::{RefusalObserver, SetupFailure};
 pub use self::refusal::{HeadLimit, Refusal};
 pub use self::reuse_port::{share_connections, take_over};
-pub use self::server::{Handler, LastAnswer, Limits, RefusalHandler, Server};
+pub use self::server::{Handler, LastResponse, Limits, RefusalHandler, Server};
 pub use self::tls::{CertificateState, FailedRenewal, Tls, TlsFindings, check_tls};
 
 /// Makes a [`Handler`] from an axum router.
@@ -134,7 +134,7 @@ mod tests {
         let stream = TcpStream::connect(tcp.local_addr().expect("an address"));
         let stop = CancellationToken::new();
         let server = Server {
-            answer: router_handler(Router::new()),
+            response: router_handler(Router::new()),
             runtimes: vec![Handle::current()],
             limits: Limits { h2c: true, ..Limits::for_demo() },
             tls: None,

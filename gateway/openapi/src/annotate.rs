@@ -108,7 +108,7 @@ fn plan<'p>(
             protection = None;
         }
         // A route in shadow mode has no response headers. Its responses must stay unchanged too.
-        if protection.is_none_or(|protection| protection.answer_headers.is_empty()) {
+        if protection.is_none_or(|protection| protection.response_headers.is_empty()) {
             for (_, response) in responses(&at)? {
                 plan.unguarded_responses.extend(response.map(|response| response.path));
             }
@@ -118,7 +118,7 @@ fn plan<'p>(
     for (at, operations, protection) in guarded {
         plan.result.guarded += operations.len();
         plan.parameters(&at, operations, &protection.request_headers)?;
-        if !protection.answer_headers.is_empty() {
+        if !protection.response_headers.is_empty() {
             plan.responses(&at, protection)?;
         }
     }
@@ -255,7 +255,7 @@ impl<'a> Plan<'a> {
         refusals: &[&Refusal],
     ) -> Result<Value, SyntaxError> {
         let of_refusals = refusals.iter().flat_map(|refusal| &refusal.headers);
-        let headers = protection.answer_headers.iter().chain(of_refusals);
+        let headers = protection.response_headers.iter().chain(of_refusals);
         let mut members = self.components.headers(headers, &response.names_in("headers")?)?;
         if let Some(refusal) = refusals.first() {
             let is_same = |media_type: &&str| {

@@ -9,7 +9,7 @@ pub struct Protection {
     /// The key's header, and others that belong to it.
     pub request_headers: Vec<RequestHeader>,
     /// The headers that the gateway adds to the API's responses.
-    pub answer_headers: Vec<Header>,
+    pub response_headers: Vec<Header>,
     /// The gateway's own error responses. The first of each status is its example.
     pub refusals: Vec<Refusal>,
 }

@@ -70,5 +70,5 @@ pub use plugin::{Cost, Plugin};
 pub use request::decompress::decompress;
 pub use request::decompress_stream::decompress_stream;
 pub use request::view::{content_bytes, is_compressed};
-pub use request::{Answer, BodyCache, Request};
+pub use request::{BodyCache, Request, Response};
 pub use strict_parsers::{as_read_by_0_3, is_read_leniently, was_read_leniently};

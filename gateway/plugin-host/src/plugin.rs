@@ -35,7 +35,7 @@ use crate::output::settlement::Settlement;
 use crate::plugin::health::{FailedCall, Health, HealthTracker};
 use crate::plugin::loading::{LoadedComponent, Loader};
 use crate::plugin::plain_key::PlainKey;
-use crate::request::{Answer, Request};
+use crate::request::{Request, Response};
 use crate::run::catalog::CompiledComponent;
 use crate::run::environment::Environment;
 use crate::run::frozen::FrozenTime;
@@ -190,10 +190,10 @@ impl Plugin {
     pub async fn settle(
         &self,
         request: &Arc<Request>,
-        answer: &Arc<Answer>,
+        response: &Arc<Response>,
     ) -> Result<Option<Settlement>, DeriveError> {
-        let result = self.try_settle(request, answer).await;
-        self.tracker.count(request, Some(answer), &result);
+        let result = self.try_settle(request, response).await;
+        self.tracker.count(request, Some(response), &result);
         result
     }
 
@@ -201,14 +201,14 @@ impl Plugin {
     pub async fn try_settle(
         &self,
         request: &Arc<Request>,
-        answer: &Arc<Answer>,
+        response: &Arc<Response>,
     ) -> Result<Option<Settlement>, DeriveError> {
         let principal = &request.principal;
-        let _turn = self.turn(request, Some(answer)).await;
-        let (mut instance, calls_left) = self.instance(request, Some(answer)).await?;
+        let _turn = self.turn(request, Some(response)).await;
+        let (mut instance, calls_left) = self.instance(request, Some(response)).await?;
         let limits = &self.runtime.limits;
         let needs = self.manifest.needs;
-        let result = instance.settle(limits, request.clone(), needs, answer.clone()).await?;
+        let result = instance.settle(limits, request.clone(), needs, response.clone()).await?;
         self.keep_for_reuse(instance, calls_left, principal.clone());
         Ok(result)
     }
@@ -225,9 +225,9 @@ impl Plugin {
     pub async fn judge(
         &self,
         question: &Question,
-        answer: &Arc<Answer>,
+        response: &Arc<Response>,
     ) -> Result<Finding, DeriveError> {
-        self.configured_instance().await?.judge(question, answer.clone()).await
+        self.configured_instance().await?.judge(question, response.clone()).await
     }
 
     fn is_recheck_due(&self) -> bool {
@@ -276,23 +276,24 @@ impl Plugin {
     async fn turn(
         &self,
         request: &Request,
-        answer: Option<&Arc<Answer>>,
+        response: Option<&Arc<Response>>,
     ) -> (Option<SemaphorePermit<'_>>, CallTimer<'_>) {
-        let permit = self.runtime.turn(self.readable_bytes(request, answer)).await;
+        let permit = self.runtime.turn(self.readable_bytes(request, response)).await;
         (permit, self.environment.time_slices.begin_call().await)
     }
 
     /// The size of the bodies that a call can read.
-    fn readable_bytes(&self, request: &Request, answer: Option<&Arc<Answer>>) -> usize {
-        let of_answer = answer.and_then(|answer| answer.body.as_ref()).map_or(0, |body| body.len());
-        of_answer + if self.manifest.needs.body { request.body.len() } else { 0 }
+    fn readable_bytes(&self, request: &Request, response: Option<&Arc<Response>>) -> usize {
+        let of_response =
+            response.and_then(|response| response.body.as_ref()).map_or(0, |body| body.len());
+        of_response + if self.manifest.needs.body { request.body.len() } else { 0 }
     }
 
     /// An instance for one call that can read these bodies, and how many more calls it may serve after that.
     async fn instance(
         &self,
         request: &Request,
-        answer: Option<&Arc<Answer>>,
+        response: Option<&Arc<Response>>,
     ) -> Result<(Instance, u32), DeriveError> {
         let limits = &self.runtime.limits;
         let reusable = match self.reuse {
@@ -308,7 +309,7 @@ impl Plugin {
             None => (Box::pin(self.configured_instance()).await?, self.reuse.saturating_sub(1)),
         };
 
-        let mib = self.readable_bytes(request, answer).div_ceil(MIB);
+        let mib = self.readable_bytes(request, response).div_ceil(MIB);
         if self.has_time_per_mib && mib > 1 {
             let wall_time = limits.wall_time.saturating_mul(mib.try_into().unwrap_or(u32::MAX));
             instance.renew(&Limits { wall_time, ..limits.clone() });
@@ -433,9 +434,9 @@ impl Plugin {
         }
         if self.settles() {
             let request = &samples::plain();
-            for (name, answer) in samples::answers() {
-                let first = self.settle(request, &answer).await;
-                samples::check_agreement(name, first, checker.settle(request, &answer).await)?;
+            for (name, response) in samples::responses() {
+                let first = self.settle(request, &response).await;
+                samples::check_agreement(name, first, checker.settle(request, &response).await)?;
             }
         }
         if self.probes() {
@@ -445,9 +446,9 @@ impl Plugin {
                 self.ask(question).await,
                 checker.ask(question).await,
             )?;
-            for (name, answer) in samples::answers() {
-                let first = self.judge(question, &answer).await;
-                samples::check_agreement(name, first, checker.judge(question, &answer).await)?;
+            for (name, response) in samples::responses() {
+                let first = self.judge(question, &response).await;
+                samples::check_agreement(name, first, checker.judge(question, &response).await)?;
             }
         }
         self.run_protocol_samples(checker).await

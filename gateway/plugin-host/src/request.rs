@@ -64,7 +64,7 @@ pub struct Request {
 ///
 /// Build it with `Answer { status, headers, body, ..Answer::default() }`.
 #[derive(Default)]
-pub struct Answer {
+pub struct Response {
     /// The status code.
     pub status: u16,
     /// All header lines.

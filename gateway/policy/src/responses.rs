@@ -13,4 +13,4 @@ pub use self::settle::{
     Delivery, Evidence, Judgement, Meaning, Proof, RELEASED_BY_DEFAULT, SettleTable, StatusPattern,
     listed_rpc_status, listed_status,
 };
-pub use self::stream::{ClientStreams, OnDisconnect, StreamSettings, StreamedAnswers};
+pub use self::stream::{ClientStreams, OnDisconnect, StreamSettings, StreamedResponses};

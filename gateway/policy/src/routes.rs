@@ -33,7 +33,7 @@ pub use self::policy_set::{
     longest_record_lifetime,
 };
 pub use self::probe::{
-    Probe, ProbeAnswer, ProbeHeader, ProbeRule, ProbeRules, ProbeSource, ProbeValue,
+    Probe, ProbeHeader, ProbeResponse, ProbeRule, ProbeRules, ProbeSource, ProbeValue,
     is_probe_failure,
 };
 pub use self::profile::{ProfileFields, ProfileText, Profiled};

@@ -148,10 +148,10 @@ async fn ask_helper(name: &str, server: &str) -> Result<Option<Credentials>, Str
         let has_none = printed.contains("credentials not found");
         return if has_none { Ok(None) } else { Err(failed(format!("failed ({status})"))) };
     }
-    let answer: Value =
+    let response: Value =
         serde_json::from_str(&printed).map_err(|_| failed("printed no JSON".to_owned()))?;
-    let user = text(&answer, "Username").unwrap_or_default();
-    Ok(text(&answer, "Secret").map(|secret| match user == TOKEN_USER {
+    let user = text(&response, "Username").unwrap_or_default();
+    Ok(text(&response, "Secret").map(|secret| match user == TOKEN_USER {
         true => Credentials::IdentityToken(secret),
         false => Credentials::Password { user, password: secret },
     }))

@@ -134,9 +134,9 @@ impl Session {
             }
         };
         let response = require(response, StatusCode::OK, self.has_credentials).await?;
-        let answer = body(response, TOKEN_RESPONSE_BYTES_MAX).await?;
-        let answer: Value = serde_json::from_slice(&answer.unwrap_or_default()).unwrap_or_default();
-        let tokens = ["token", "access_token"].map(|name| answer[name].as_str());
+        let bytes = body(response, TOKEN_RESPONSE_BYTES_MAX).await?;
+        let json: Value = serde_json::from_slice(&bytes.unwrap_or_default()).unwrap_or_default();
+        let tokens = ["token", "access_token"].map(|name| json[name].as_str());
         let token = tokens.into_iter().flatten().find(|token| !token.is_empty());
         token.map(str::to_owned).ok_or_else(|| {
             Error::temporary(format!("the token service {} sent no token", server(&realm)))

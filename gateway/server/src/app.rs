@@ -280,7 +280,7 @@ fn client_listener(
         limits.sheds_idle = true;
     }
     Server {
-        answer: Box::new(move |request| {
+        response: Box::new(move |request| {
             Box::pin(exchange(Arc::clone(&gateway_of_requests), request))
         }),
         runtimes,

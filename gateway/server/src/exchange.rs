@@ -15,7 +15,6 @@
 //! *reserve* on it continues without the client, so a disconnect neither leaks a reservation nor
 //! cancels an upstream call.
 
-mod answer;
 mod authenticate;
 mod body;
 mod derive;
@@ -32,6 +31,7 @@ mod record;
 mod request;
 mod reserve;
 mod respond;
+mod response;
 mod route;
 mod sample;
 mod shadow;
@@ -76,7 +76,7 @@ pub(crate) async fn exchange(gateway: Arc<Gateway>, request: Request<Body>) -> R
     let gateway = &completion.gateway;
     let cors = CorsRequest::of(&request);
     let client = ClientKind::of(request.headers());
-    let hop = answer::settle::Hop::of(request.headers());
+    let hop = response::settle::Hop::of(request.headers());
     let wants_status = request.headers().contains_key(WANT_STATUS);
     let mut contract = None;
     let served = AssertUnwindSafe(serve(Arc::clone(gateway), request, &completion, &mut contract));

@@ -42,7 +42,7 @@ macro_rules! conformance {
         $crate::conformance!(@each $subject:
             s01_one_of_many_proceeds,
             s02_every_call_is_safe_to_send_again,
-            s03_a_replay_is_the_stored_answer_byte_for_byte,
+            s03_a_replay_is_the_stored_response_byte_for_byte,
             s04_another_fingerprint_is_a_mismatch_before_anything_else,
             s05_an_ended_lease_lets_nobody_execute_again,
             s05_a_claim_that_was_never_sent_is_taken_over,
@@ -121,9 +121,9 @@ fn retrying(n: u8) -> Reserve {
     Reserve { on_unknown: OnUnknown::Retry, ..reserve(n) }
 }
 
-/// An answer with edge cases: a repeated header name, an empty value, and bytes that are not text.
-fn answer(n: u8) -> Answer {
-    Answer {
+/// A response with edge cases: a repeated header name, an empty value, and bytes that are not text.
+fn response(n: u8) -> StoredResponse {
+    StoredResponse {
         status: 201,
         headers: vec![
             ("content-type".into(), b"application/json".to_vec()),
@@ -135,8 +135,8 @@ fn answer(n: u8) -> Answer {
     }
 }
 
-fn done(claim: Claim, answer: Answer) -> Finish {
-    ending(claim, Ending::Completed(answer.into()))
+fn done(claim: Claim, response: StoredResponse) -> Finish {
+    ending(claim, Ending::Completed(response.into()))
 }
 
 fn ending(claim: Claim, ending: Ending) -> Finish {
@@ -219,7 +219,7 @@ fn unwrapped(subject: &dyn Subject) -> Unwrapped<'_> {
 }
 
 fn lease_over() -> ReserveVerdict {
-    ReserveVerdict::Unknown { reason: UnknownReason::LeaseOver, answer: None }
+    ReserveVerdict::Unknown { reason: UnknownReason::LeaseOver, response: None }
 }
 
 /// S1.
@@ -245,14 +245,14 @@ pub async fn s02_every_call_is_safe_to_send_again(subject: &dyn Subject) {
     }
     assert_eq!(store.proceed(&id, two_phase(1)).await.0, claim);
     for _ in 0..2 {
-        let finish = done(claim, answer(1));
+        let finish = done(claim, response(1));
         assert_eq!(store.finish(&id, finish).await, FinishVerdict::Stored);
         subject.pass(TICK);
     }
-    let other = done(claim, answer(2));
+    let other = done(claim, response(2));
     assert_eq!(store.finish(&id, other).await, FinishVerdict::Stored, "said, and not done");
     let kept = store.peek(&id).await.map(|record| record.state);
-    assert!(matches!(kept, Some(State::Completed { answer: kept, .. }) if kept == answer(1)));
+    assert!(matches!(kept, Some(State::Completed { response: kept, .. }) if kept == response(1)));
 
     let id = self::id(2);
     let (claim, _) = store.proceed(&id, reserve(1)).await;
@@ -262,22 +262,24 @@ pub async fn s02_every_call_is_safe_to_send_again(subject: &dyn Subject) {
 }
 
 /// S3.
-pub async fn s03_a_replay_is_the_stored_answer_byte_for_byte(subject: &dyn Subject) {
+pub async fn s03_a_replay_is_the_stored_response_byte_for_byte(subject: &dyn Subject) {
     let store = unwrapped(subject);
-    let large =
-        Answer { body: (0..1 << 20).map(|index: u32| (index % 251) as u8).collect(), ..answer(3) };
-    let bare = Answer { status: 204, headers: Vec::new(), body: Vec::new() };
-    for (n, answer) in (1..).zip([answer(1), large, bare]) {
+    let large = StoredResponse {
+        body: (0..1 << 20).map(|index: u32| (index % 251) as u8).collect(),
+        ..response(3)
+    };
+    let bare = StoredResponse { status: 204, headers: Vec::new(), body: Vec::new() };
+    for (n, response) in (1..).zip([response(1), large, bare]) {
         let id = id(n);
         let (claim, start) = store.proceed(&id, reserve(1)).await;
         subject.pass(Duration::from_secs(1));
-        store.finish(&id, done(claim, answer.clone())).await;
+        store.finish(&id, done(claim, response.clone())).await;
         subject.pass(Duration::from_secs(2));
         let verdict = store.reserve(&id, reserve(2)).await;
-        let ReserveVerdict::Replay { answer: replayed, at, expires_in, .. } = verdict else {
+        let ReserveVerdict::Replay { response: replayed, at, expires_in, .. } = verdict else {
             panic!("expected a replay: {verdict:?}");
         };
-        assert!(replayed == answer, "answer {n} came back changed");
+        assert!(replayed == response, "answer {n} came back changed");
         assert!(at >= start.after(Duration::from_secs(1)));
         assert!(expires_in <= RETENTION - Duration::from_secs(2));
         assert!(expires_in > RETENTION - Duration::from_secs(60));
@@ -311,7 +313,7 @@ pub async fn s04_another_fingerprint_is_a_mismatch_before_anything_else(subject:
     subject.pass(LEASE);
     let verdict = store.reserve(&id, other(retrying(2))).await;
     assert_eq!(verdict, ReserveVerdict::Mismatch, "after the lease");
-    store.finish(&id, done(claim, answer(1))).await;
+    store.finish(&id, done(claim, response(1))).await;
     let verdict = store.reserve(&id, other(reserve(2))).await;
     assert_eq!(verdict, ReserveVerdict::Mismatch, "after the end");
 }
@@ -332,8 +334,8 @@ pub async fn s05_an_ended_lease_lets_nobody_execute_again(subject: &dyn Subject)
     assert!(verdict.iter().all(|verdict| *verdict == lease_over()), "{verdict:?}");
     subject.pass(Duration::from_secs(60 * 60));
     assert_eq!(store.reserve(&id, reserve(2)).await, lease_over());
-    // The owner was only slow, and its answer still counts.
-    assert_eq!(store.finish(&id, done(claim, answer(1))).await, FinishVerdict::Stored);
+    // The owner was only slow, and its response still counts.
+    assert_eq!(store.finish(&id, done(claim, response(1))).await, FinishVerdict::Stored);
     assert!(matches!(store.reserve(&id, reserve(2)).await, ReserveVerdict::Replay { .. }));
 }
 
@@ -372,13 +374,13 @@ pub async fn s05_a_retry_route_proceeds_with_a_higher_fence(subject: &dyn Subjec
     let (second, _) = store.proceed(&id, retrying(2)).await;
     assert!(second.fence > first.fence);
     let reason = UnknownReason::AmbiguousStatus;
-    let unknown = Ending::Unknown { reason, answer: Some(answer(5)) };
+    let unknown = Ending::Unknown { reason, response: Some(response(5)) };
     store.finish(&id, ending(second, unknown)).await;
     let verdict = store.reserve(&id, reserve(3)).await;
-    assert_eq!(verdict, ReserveVerdict::Unknown { reason, answer: Some(answer(5)) });
+    assert_eq!(verdict, ReserveVerdict::Unknown { reason, response: Some(response(5)) });
     let (third, _) = store.proceed(&id, retrying(3)).await;
     assert!(third.fence > second.fence);
-    // Nothing of the ambiguous answer is left under the new reservation.
+    // Nothing of the ambiguous response is left under the new reservation.
     subject.pass(LEASE);
     assert_eq!(store.reserve(&id, reserve(4)).await, lease_over());
 }
@@ -392,7 +394,7 @@ pub async fn s06_records_end_by_retention_to_the_microsecond(subject: &dyn Subje
     let record = store.peek(&id).await.expect("a record");
     assert_eq!(record.expires_at, record.reserved_at.after(LEASE).after(RETENTION));
     subject.pass(Duration::from_secs(7));
-    store.finish(&id, done(claim, answer(1))).await;
+    store.finish(&id, done(claim, response(1))).await;
     let record = store.peek(&id).await.expect("a record");
     let State::Completed { at, .. } = record.state else { panic!("{record:?}") };
     assert_eq!(record.expires_at, at.after(RETENTION));
@@ -420,14 +422,14 @@ pub async fn s07_a_stale_owner_changes_nothing(subject: &dyn Subject) {
         Claim { owner: current.owner, fence: stale.fence },
     ];
     for claim in wrong_claims {
-        let finished = store.finish(&id, done(claim, answer(1))).await;
+        let finished = store.finish(&id, done(claim, response(1))).await;
         assert_eq!(finished, FinishVerdict::Superseded);
         assert_eq!(store.renew(&id, renew(claim)).await, RenewVerdict::Superseded);
         assert_eq!(store.dispatch(&id, dispatch(claim)).await, DispatchVerdict::Lost);
         assert_eq!(store.release(&id, release(claim)).await, ReleaseVerdict::Superseded);
         assert_eq!(store.peek(&id).await, before);
     }
-    assert_eq!(store.finish(&id, done(current, answer(2))).await, FinishVerdict::Stored);
+    assert_eq!(store.finish(&id, done(current, response(2))).await, FinishVerdict::Stored);
 }
 
 /// S8.
@@ -435,10 +437,10 @@ pub async fn s08_the_ending_of_a_lost_record_is_restored(subject: &dyn Subject) 
     let store = unwrapped(subject);
     let id = id(1);
     let claim = Claim { owner: owner(1), fence: Fence(77) };
-    assert_eq!(store.finish(&id, done(claim, answer(1))).await, FinishVerdict::Restored);
-    assert_eq!(store.finish(&id, done(claim, answer(1))).await, FinishVerdict::Stored);
+    assert_eq!(store.finish(&id, done(claim, response(1))).await, FinishVerdict::Restored);
+    assert_eq!(store.finish(&id, done(claim, response(1))).await, FinishVerdict::Stored);
     let verdict = store.reserve(&id, reserve(2)).await;
-    assert!(matches!(verdict, ReserveVerdict::Replay { answer: a, .. } if a == answer(1)));
+    assert!(matches!(verdict, ReserveVerdict::Replay { response: a, .. } if a == response(1)));
 }
 
 /// S9.
@@ -478,7 +480,7 @@ pub async fn s10_a_released_key_is_free_at_once(subject: &dyn Subject) {
     let by_token = Release { owner: claim.owner, fence: None };
     assert_eq!(store.release(&id, by_token).await, ReleaseVerdict::Released);
     let (claim, _) = store.proceed(&id, reserve(3)).await;
-    store.finish(&id, done(claim, answer(1))).await;
+    store.finish(&id, done(claim, response(1))).await;
     assert_eq!(store.release(&id, release(claim)).await, ReleaseVerdict::Superseded, "finished");
 }
 
@@ -496,7 +498,7 @@ pub async fn s11_only_a_live_claim_may_send(subject: &dyn Subject) {
     let state = store.peek(&id).await.map(|record| record.state_name());
     assert_eq!(state, Some(StateName::Dispatched));
     let reason = UnknownReason::Drain;
-    store.finish(&id, ending(claim, Ending::Unknown { reason, answer: None })).await;
+    store.finish(&id, ending(claim, Ending::Unknown { reason, response: None })).await;
     assert_eq!(store.dispatch(&id, dispatch(claim)).await, DispatchVerdict::Lost);
 }
 
@@ -515,7 +517,7 @@ pub async fn s12_renewal_extends_the_lease_or_says_why_not(subject: &dyn Subject
     assert_eq!(store.reserve(&id, reserve(2)).await, lease_over());
     assert_eq!(store.renew(&id, renew(claim)).await, RenewVerdict::Renewed);
     assert!(matches!(store.reserve(&id, reserve(2)).await, ReserveVerdict::Busy { .. }));
-    store.finish(&id, done(claim, answer(1))).await;
+    store.finish(&id, done(claim, response(1))).await;
     assert_eq!(store.renew(&id, renew(claim)).await, RenewVerdict::Superseded);
     assert_eq!(store.renew(&self::id(2), renew(claim)).await, RenewVerdict::Gone);
 }
@@ -533,10 +535,10 @@ pub async fn s13_only_an_unsettled_record_can_be_resolved(subject: &dyn Subject)
     subject.pass(LEASE);
     let wrong = Resolve { fence: Some(Fence(1)), ..never() };
     assert_eq!(store.resolve(&id, wrong).await, running);
-    let right = Resolve { fence: Some(claim.fence), ..resolve(Resolution::Done(answer(4))) };
+    let right = Resolve { fence: Some(claim.fence), ..resolve(Resolution::Done(response(4))) };
     assert_eq!(store.resolve(&id, right).await, ResolveVerdict::Resolved);
     let verdict = store.reserve(&id, reserve(2)).await;
-    assert!(matches!(verdict, ReserveVerdict::Replay { answer: a, .. } if a == answer(4)));
+    assert!(matches!(verdict, ReserveVerdict::Replay { response: a, .. } if a == response(4)));
     let settled = ResolveVerdict::MovedOn(StateName::Completed);
     assert_eq!(store.resolve(&id, never()).await, settled);
     // A finished record can be forgotten. A running one cannot.
@@ -548,7 +550,7 @@ pub async fn s13_only_an_unsettled_record_can_be_resolved(subject: &dyn Subject)
     let id = self::id(2);
     let (claim, _) = store.proceed(&id, reserve(1)).await;
     let reason = UnknownReason::ConnectionLost;
-    store.finish(&id, ending(claim, Ending::Unknown { reason, answer: None })).await;
+    store.finish(&id, ending(claim, Ending::Unknown { reason, response: None })).await;
     assert_eq!(store.resolve(&id, never()).await, ResolveVerdict::Resolved);
     store.proceed(&id, reserve(2)).await;
 }
@@ -557,7 +559,7 @@ pub async fn s13_only_an_unsettled_record_can_be_resolved(subject: &dyn Subject)
 pub async fn s14_unreadable_bytes_are_unknown_and_never_no_record(subject: &dyn Subject) {
     let store = unwrapped(subject);
     let (claim, now) = store.proceed(&id(9), reserve(1)).await;
-    store.finish(&id(9), done(claim, answer(1))).await;
+    store.finish(&id(9), done(claim, response(1))).await;
     let good = record::encode(&store.peek(&id(9)).await.expect("a record"));
     let newer = [&[record::VERSION + 1], &good[1..]].concat();
     let invalid_state = [&good[..1], b"x", &good[2..]].concat();
@@ -569,7 +571,7 @@ pub async fn s14_unreadable_bytes_are_unknown_and_never_no_record(subject: &dyn 
         for event in [reserve(2), retrying(2), two_phase(2), reserve(1)] {
             let verdict = store.reserve(&id, event).await;
             let unknown =
-                ReserveVerdict::Unknown { reason: UnknownReason::Unreadable, answer: None };
+                ReserveVerdict::Unknown { reason: UnknownReason::Unreadable, response: None };
             assert_eq!(verdict, unknown, "damage {n}");
         }
         assert_eq!(store.peek(&id).await, Some(record::unreadable()), "damage {n}");
@@ -585,7 +587,7 @@ pub async fn s14_unreadable_bytes_are_unknown_and_never_no_record(subject: &dyn 
 async fn refuses_every_write(store: &Unwrapped<'_>, id: &Identity, claim: Claim, now: Timestamp) {
     assert_eq!(store.dispatch(id, dispatch(claim)).await, DispatchVerdict::Lost);
     assert_eq!(store.renew(id, renew(claim)).await, RenewVerdict::Superseded);
-    let finish = done(claim, answer(2));
+    let finish = done(claim, response(2));
     assert_eq!(store.finish(id, finish).await, FinishVerdict::Superseded);
     assert_eq!(store.release(id, release(claim)).await, ReleaseVerdict::Superseded);
     let reassert = Reassert {
@@ -598,7 +600,7 @@ async fn refuses_every_write(store: &Unwrapped<'_>, id: &Identity, claim: Claim,
     };
     assert_eq!(store.reassert(id, reassert).await, ReassertVerdict::Superseded);
     let unknown = ResolveVerdict::MovedOn(StateName::Unknown);
-    let done = resolve(Resolution::Done(answer(2)));
+    let done = resolve(Resolution::Done(response(2)));
     assert_eq!(store.resolve(id, done).await, unknown);
     let never = resolve(Resolution::NeverHappened);
     let fenced = Resolve { fence: Some(claim.fence), ..never.clone() };
@@ -609,7 +611,7 @@ async fn refuses_every_write(store: &Unwrapped<'_>, id: &Identity, claim: Claim,
     // An operator can still free the key.
     assert_eq!(store.resolve(id, never).await, ResolveVerdict::Resolved);
     let (claim, _) = store.proceed(id, reserve(2)).await;
-    store.finish(id, self::done(claim, answer(1))).await;
+    store.finish(id, self::done(claim, response(1))).await;
 }
 
 /// S15.
@@ -621,12 +623,12 @@ pub async fn s15_identities_do_not_touch_each_other(subject: &dyn Subject) {
         .iter()
         .zip(&claims)
         .zip(0..)
-        .map(|((id, (claim, _)), number)| store.finish(id, done(*claim, answer(number))));
+        .map(|((id, (claim, _)), number)| store.finish(id, done(*claim, response(number))));
     assert!(join_all(finishes).await.iter().all(|verdict| *verdict == FinishVerdict::Stored));
     for (n, id) in (0..).zip(&ids) {
         let verdict = store.reserve(id, reserve(2)).await;
         assert!(
-            matches!(verdict, ReserveVerdict::Replay { answer: a, .. } if a == answer(n)),
+            matches!(verdict, ReserveVerdict::Replay { response: a, .. } if a == response(n)),
             "{n}"
         );
     }
@@ -642,10 +644,10 @@ pub async fn s16_peek_and_list_show_and_change_nothing(subject: &dyn Subject) {
     store.proceed(&id(2), reserve(1)).await;
     store.proceed(&id(3), two_phase(1)).await;
     let (claim, _) = store.proceed(&id(4), reserve(1)).await;
-    store.finish(&id(4), done(claim, answer(1))).await;
+    store.finish(&id(4), done(claim, response(1))).await;
     let (claim, _) = store.proceed(&id(5), reserve(1)).await;
     let reason = UnknownReason::UpstreamTimeout;
-    store.finish(&id(5), ending(claim, Ending::Unknown { reason, answer: None })).await;
+    store.finish(&id(5), ending(claim, Ending::Unknown { reason, response: None })).await;
     for _ in 0..2 {
         for (filter, expected) in [
             (ScanFilter::All, vec![1, 2, 3, 4, 5]),
@@ -727,15 +729,15 @@ fn with_refusal(n: u8) -> Reserve {
 /// S20.
 pub async fn s20_an_expired_key_is_refused_for_as_long_as_was_said(subject: &dyn Subject) {
     let store = unwrapped(subject);
-    let completed = |claim| Finish { refuse_for: REFUSE_FOR, ..done(claim, answer(1)) };
+    let completed = |claim| Finish { refuse_for: REFUSE_FOR, ..done(claim, response(1)) };
     let (first, _) = store.proceed(&id(1), with_refusal(1)).await;
     assert_eq!(store.finish(&id(1), completed(first)).await, FinishVerdict::Stored);
     // An execution that was abandoned, and whose key was not used again.
     store.proceed(&id(2), with_refusal(1)).await;
-    // An execution that an operator resolved without an answer.
+    // An execution that an operator resolved without a response.
     let (third, _) = store.proceed(&id(3), with_refusal(1)).await;
     let reason = UnknownReason::ConnectionLost;
-    let unknown = ending(third, Ending::Unknown { reason, answer: None });
+    let unknown = ending(third, Ending::Unknown { reason, response: None });
     store.finish(&id(3), Finish { refuse_for: REFUSE_FOR, ..unknown }).await;
     let resolution = Resolution::DoneNotKept { status: 202 };
     let resolve = Resolve { fence: Some(third.fence), resolution, retention: RETENTION };
@@ -793,7 +795,7 @@ pub async fn s20_what_was_never_sent_is_not_remembered(subject: &dyn Subject) {
 
     let (gone, _) = store.proceed(&id(3), with_refusal(1)).await;
     let reason = UnknownReason::ConnectionLost;
-    let unknown = ending(gone, Ending::Unknown { reason, answer: None });
+    let unknown = ending(gone, Ending::Unknown { reason, response: None });
     store.finish(&id(3), Finish { refuse_for: REFUSE_FOR, ..unknown }).await;
     let resolution = Resolution::NeverHappened;
     let resolve = Resolve { fence: Some(gone.fence), resolution, retention: RETENTION };

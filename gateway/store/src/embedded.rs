@@ -42,7 +42,7 @@
 //!
 //! The journal takes up to 128 MiB (and 64 MiB more while a new file is started), a memtable 16
 //! MiB, the block cache 32 MiB. Measured: a single reservation takes 319 bytes of the journal, and
-//! an answer 283 bytes more than its body. Calls in one batch share about 110 of these bytes.
+//! a response 283 bytes more than its body. Calls in one batch share about 110 of these bytes.
 //!
 //! Opening reads the journal and the tables once, and replays the journal. Measured after `kill -9`
 //! on an unoptimised build: 0.68 s with a journal file of 64 MiB and 42 MB of tables; 0.45 s with a
@@ -241,9 +241,9 @@ impl EmbeddedStore {
 
     /// Sends a message to the writer, and waits for its reply until the timeout.
     async fn call<T>(&self, message: impl FnOnce(Reply<T>) -> Message) -> Result<T, Error> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         self.send(message(reply))?;
-        match tokio::time::timeout(self.timeout, answer).await {
+        match tokio::time::timeout(self.timeout, response).await {
             Ok(Ok(result)) => result,
             Ok(Err(_)) => Err(self.writer_gone()),
             Err(_) => Err(Error::new(
@@ -257,9 +257,9 @@ impl EmbeddedStore {
     /// Like [`Self::call`], without a timeout: no client waits, and the engine slows down writes
     /// while it compacts.
     async fn call_untimed<T>(&self, message: impl FnOnce(Reply<T>) -> Message) -> Result<T, Error> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         self.send(message(reply))?;
-        answer.await.map_err(|_| self.writer_gone())?
+        response.await.map_err(|_| self.writer_gone())?
     }
 
     fn send(&self, message: Message) -> Result<(), Error> {
@@ -504,13 +504,13 @@ mod tests {
         let (sent, died);
         {
             let held = clock.lock();
-            let (reply, answer) = oneshot::channel();
+            let (reply, response) = oneshot::channel();
             let event = oncegate_core::Event::Reserve(reserve());
             store.send(Message::Sweep { reply: oneshot::channel().0 }).expect("queued");
             store.send(Message::Panic).expect("queued");
             store.send(Message::Job(Job { id, event, label: Vec::new(), reply })).expect("queued");
             drop(held);
-            sent = answer.await;
+            sent = response.await;
             died =
                 store.status.clone().wait_for(|now| matches!(now, Status::Broken(_))).await.is_ok();
         }

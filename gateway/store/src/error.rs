@@ -10,7 +10,7 @@ type Cause = Box<dyn StdError + Send + Sync>;
 pub enum ErrorKind {
     /// The store cannot be reached, is starting, is overloaded or has been closed.
     Unavailable,
-    /// No answer within the time allowed.
+    /// No response within the time allowed.
     TimedOut,
     /// The store refuses the write: it is full, is read-only, or has too few replicas.
     Refused,

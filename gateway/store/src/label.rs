@@ -22,7 +22,7 @@ pub const LABEL_BYTES_MAX: usize = 16 << 10;
 /// [`Store::reserve`](crate::Store::reserve). Two empty values are no label.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Label {
-    /// Kept until the record is completed with an answer, is removed, or expires.
+    /// Kept until the record is completed with a response, is removed, or expires.
     pub digests: Vec<u8>,
     /// Kept only while the outcome is open: the record is claimed, dispatched or unknown. Usually empty.
     pub secret: Vec<u8>,
@@ -117,8 +117,8 @@ impl Erase {
                 let reason = TombstoneReason::ToldNotTo;
                 (State::Tombstone { at, status: self.status, reason }, self.digests)
             }
-            State::Unknown { at, reason, answer: Some(_) } => {
-                (State::Unknown { at, reason, answer: None }, label.digests)
+            State::Unknown { at, reason, response: Some(_) } => {
+                (State::Unknown { at, reason, response: None }, label.digests)
             }
             // The request is still running.
             State::Claimed { lease_until } | State::Dispatched { lease_until }
@@ -131,7 +131,7 @@ impl Erase {
             State::Claimed { .. }
             | State::Dispatched { .. }
             | State::Tombstone { .. }
-            | State::Unknown { answer: None, .. } => match label.secret.is_empty() {
+            | State::Unknown { response: None, .. } => match label.secret.is_empty() {
                 true => return None,
                 false => (record.state.clone(), label.digests),
             },

@@ -24,7 +24,7 @@
 //!   others get the verdict of its record.
 //! - **S2** Every event is safe to retry: a repeated reservation gets the same fence, and a
 //!   repeated ending is stored once.
-//! - **S3** A replay is the stored answer, byte for byte, returned by `reserve` itself.
+//! - **S3** A replay is the stored response, byte for byte, returned by `reserve` itself.
 //! - **S4** A different fingerprint is a mismatch, before any other verdict.
 //! - **S5** An ended lease never lets a second caller execute what may have been sent; it only
 //!   makes the record unknown. A takeover is allowed, with a higher fence, for a claim that was
@@ -52,10 +52,10 @@
 //! - **S23** In a store that has channels and does not fail, a message reaches each subscription to
 //!   its channel and no other, unchanged and in order. `close` ends all subscriptions.
 //! - **S24** A label is written with a granted reservation, is returned only for its owner, and
-//!   expires with its record. A known outcome removes its secret, and an answer removes all of it.
+//!   expires with its record. A known outcome removes its secret, and a response removes all of it.
 //! - **S25** Of concurrent swaps of a metadata value that expect the same value, exactly one
 //!   succeeds.
-//! - **S26** Erasing removes an answer and a label's secret, and never frees a key.
+//! - **S26** Erasing removes a response and a label's secret, and never frees a key.
 //!
 //! [`Error::certainty`] says whether a failed call may have taken effect. Durability is not a
 //! clause, because it differs between stores: see the module of each.
@@ -150,11 +150,11 @@ pub trait Store: Send + Sync + 'static {
     /// parts are removed earlier.
     fn label<'a>(&'a self, id: &'a Identity, owner: OwnerToken) -> StoreFuture<'a, Option<Label>>;
 
-    /// Removes the answer and the label's secret from the record with this fence, unless it is running.
+    /// Removes the response and the label's secret from the record with this fence, unless it is running.
     /// Returns whether there was something to remove.
     ///
     /// A completed record becomes a tombstone with the reason `ToldNotTo` and the status `status`; the
-    /// store cannot read that of a sealed answer. `digests` become its label. An unknown record stays
+    /// store cannot read that of a sealed response. `digests` become its label. An unknown record stays
     /// unknown. All times stay as they are.
     fn erase<'a>(
         &'a self,

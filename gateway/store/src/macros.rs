@@ -28,8 +28,8 @@ macro_rules! forward {
     (@ $this:ident, $inner:expr, $name:ident) => {
         $crate::signature!($name => $crate::forward, @ $this, $inner,);
     };
-    (@ $this:ident, $inner:expr, $name:ident($($argument:ident: $type:ty),*) -> $answer:ty) => {
-        fn $name<'a>(&'a $this, $($argument: $type),*) -> $crate::StoreFuture<'a, $answer> {
+    (@ $this:ident, $inner:expr, $name:ident($($argument:ident: $type:ty),*) -> $response:ty) => {
+        fn $name<'a>(&'a $this, $($argument: $type),*) -> $crate::StoreFuture<'a, $response> {
             $crate::Store::$name($inner, $($argument),*)
         }
     };

@@ -72,7 +72,7 @@ pub struct RawRecord {
     len: usize,
     pub(crate) bytes: Vec<u8>,
     pub(crate) label: Vec<u8>,
-    /// The record with an empty answer. `None` if it is unreadable.
+    /// The record with an empty response. `None` if it is unreadable.
     pub(crate) header: Option<Record>,
     is_running: bool,
 }
@@ -119,17 +119,17 @@ impl RawRecord {
 
 /// Parses only the header of a record, by decoding it with an empty response in place of the real one.
 fn header_of(bytes: &[u8]) -> Option<Record> {
-    /// A sealed answer without content.
-    const EMPTY_ANSWER: &[u8] = &[2];
+    /// A sealed response without content.
+    const EMPTY_RESPONSE: &[u8] = &[2];
     // The first byte of the record is its version. So is the first byte of the response: 1 is plain, 2 is sealed.
     let len = if bytes.first() == Some(&1) { HEAD_LEN } else { HEAD_LEN_2 };
-    let (header, answer) = bytes.split_at_checked(len)?;
-    let answer = match answer.first() {
-        Some(1 | 2) => EMPTY_ANSWER,
+    let (header, response) = bytes.split_at_checked(len)?;
+    let response = match response.first() {
+        Some(1 | 2) => EMPTY_RESPONSE,
         Some(_) => return None,
         None => &[],
     };
-    match decode(&[header, answer].concat()) {
+    match decode(&[header, response].concat()) {
         StoredRecord::Readable(record) => Some(record),
         StoredRecord::Unreadable => None,
     }
@@ -137,7 +137,7 @@ fn header_of(bytes: &[u8]) -> Option<Record> {
 
 #[cfg(test)]
 mod tests {
-    use oncegate_core::{Answer, Fence};
+    use oncegate_core::{Fence, StoredResponse};
     use proptest::prelude::*;
 
     use super::*;
@@ -151,8 +151,8 @@ mod tests {
                 len in 80..120usize,
             ) {
     let now = Timestamp(9);
-    let answer = Answer { status: 200, headers: vec![], body: vec![7; 9] };
-                let state = State::Completed { at: now, answer };
+    let response = StoredResponse { status: 200, headers: vec![], body: vec![7; 9] };
+                let state = State::Completed { at: now, response };
                 let mut record = Record { state, expires_at: Timestamp(10), ..unreadable() };
                 record.claim.fence = Fence(1);
                 let mut bytes = encode(&record);

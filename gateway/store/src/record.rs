@@ -1,7 +1,7 @@
 //! The stored format of a record. It is versioned independently of the core's types.
 //!
 //! All durable stores use the same bytes: a fixed-width header, which the Redis scripts parse with
-//! `struct.unpack`, then the answer, if there is one. All numbers are big-endian.
+//! `struct.unpack`, then the response, if there is one. All numbers are big-endian.
 //!
 //! ```text
 //!  0  version      1      1, or 2 if the record needs it
@@ -19,7 +19,7 @@
 //! 87  refuse for   8      version 2 only: microseconds, for how long an expired key is refused
 //! 87  answer              (at 95 in version 2) version 1, status 2, headers (count, then name and value each with
 //!                         its length), body with its length; lengths are LEB128. Or version 2:
-//!                         a sealed answer, all the rest is its envelope
+//!                         a sealed response, all the rest is its envelope
 //! ```
 //!
 //! # Versions
@@ -44,17 +44,17 @@
 //! | dispatch | `Lost`: nothing may be sent |
 //! | renew, reassert, finish, release | `Superseded`: nothing is stored |
 //! | resolve "never happened" or "forgotten", no fence named | `Resolved`: the bytes are removed |
-//! | resolve otherwise | `MovedOn(unknown)`: there is no fingerprint to keep the answer under |
+//! | resolve otherwise | `MovedOn(unknown)`: there is no fingerprint to keep the response under |
 //! | peek, list | [`unreadable`] in place of the record |
 
 use std::time::Duration;
 
 use oncegate_core::time::micros;
 use oncegate_core::{
-    Answer, Claim, DispatchVerdict, Event, Fence, Fingerprint, FinishVerdict, Next, OwnerToken,
+    Claim, DispatchVerdict, Event, Fence, Fingerprint, FinishVerdict, Next, OwnerToken,
     ReassertVerdict, Record, ReleaseVerdict, RenewVerdict, ReserveVerdict, Resolution,
-    ResolveVerdict, State, StateName, Timestamp, TombstoneReason, UnknownReason, Verdict,
-    transition,
+    ResolveVerdict, State, StateName, StoredResponse, Timestamp, TombstoneReason, UnknownReason,
+    Verdict, transition,
 };
 
 use crate::cursor::Cursor;
@@ -65,8 +65,8 @@ pub const VERSION: u8 = 2;
 pub const HEAD_LEN: usize = 87;
 /// The length of the header in version 2.
 pub const HEAD_LEN_2: usize = HEAD_LEN + 8;
-const ANSWER_VERSION: u8 = 1;
-/// The encoding of an envelope of [`SealedStore`](crate::SealedStore). In memory it is an answer
+const RESPONSE_VERSION: u8 = 1;
+/// The encoding of an envelope of [`SealedStore`](crate::SealedStore). In memory it is a response
 /// with status 0, which no upstream can send.
 const SEALED_VERSION: u8 = 2;
 
@@ -115,7 +115,11 @@ pub fn unreadable() -> Record {
         reserved_at: Timestamp(0),
         expires_at: Timestamp(u64::MAX),
         refuse_for: Duration::ZERO,
-        state: State::Unknown { at: Timestamp(0), reason: UnknownReason::Unreadable, answer: None },
+        state: State::Unknown {
+            at: Timestamp(0),
+            reason: UnknownReason::Unreadable,
+            response: None,
+        },
     }
 }
 
@@ -153,21 +157,22 @@ fn refuse(now: Timestamp, event: &Event) -> (Next, Verdict) {
 
 /// The verdict of a reservation for an unreadable record.
 pub(crate) fn unreadable_reservation() -> ReserveVerdict {
-    ReserveVerdict::Unknown { reason: UnknownReason::Unreadable, answer: None }
+    ReserveVerdict::Unknown { reason: UnknownReason::Unreadable, response: None }
 }
 
 /// Encodes a record after the bytes of `prefix`.
 pub(crate) fn encode_after(prefix: &[u8], record: &Record) -> Vec<u8> {
-    let answer = match &record.state {
-        State::Completed { answer, .. } => Some(answer),
-        State::Unknown { answer, .. } => answer.as_ref(),
+    let response = match &record.state {
+        State::Completed { response, .. } => Some(response),
+        State::Unknown { response, .. } => response.as_ref(),
         State::Claimed { .. }
         | State::Dispatched { .. }
         | State::Tombstone { .. }
         | State::Expired { .. } => None,
     };
     let version = version_for(record);
-    let mut out = Vec::with_capacity(prefix.len() + HEAD_LEN_2 + answer.map_or(0, answer_len_max));
+    let mut out =
+        Vec::with_capacity(prefix.len() + HEAD_LEN_2 + response.map_or(0, response_len_max));
     out.extend_from_slice(prefix);
     let (moment, status, reason) = details(&record.state);
     out.push(version);
@@ -179,12 +184,12 @@ pub(crate) fn encode_after(prefix: &[u8], record: &Record) -> Vec<u8> {
     }
     out.extend_from_slice(&status.to_be_bytes());
     out.push(reason);
-    out.push(u8::from(answer.is_some()));
+    out.push(u8::from(response.is_some()));
     if version >= 2 {
         out.extend_from_slice(&micros(record.refuse_for).to_be_bytes());
     }
-    if let Some(answer) = answer {
-        encode_answer(answer, &mut out);
+    if let Some(response) = response {
+        encode_response(response, &mut out);
     }
     out
 }
@@ -292,15 +297,15 @@ fn read_record(bytes: &[u8]) -> Option<Record> {
     let moment = Timestamp(from.u64_be()?);
     let status = u16::from_be_bytes(from.array()?);
     let reason = from.u8()?;
-    let has_answer = from.u8()?;
+    let has_response = from.u8()?;
     let refuse_for =
         if version >= 2 { Duration::from_micros(from.u64_be()?) } else { Duration::ZERO };
-    let answer = match has_answer {
+    let response = match has_response {
         0 if from.0.is_empty() => None,
-        1 => Some(decode_answer(from.0)?),
+        1 => Some(decode_response(from.0)?),
         _ => return None,
     };
-    let state = read_state(state, moment, status, reason, answer)?;
+    let state = read_state(state, moment, status, reason, response)?;
     Some(Record { fingerprint, claim, reserved_at, expires_at, refuse_for, state })
 }
 
@@ -309,21 +314,21 @@ fn read_state(
     moment: Timestamp,
     status: u16,
     reason: u8,
-    answer: Option<Answer>,
+    response: Option<StoredResponse>,
 ) -> Option<State> {
-    Some(match (state, status, reason, answer) {
+    Some(match (state, status, reason, response) {
         (StateName::Claimed, 0, 0, None) => State::Claimed { lease_until: moment },
         (StateName::Dispatched, 0, 0, None) => State::Dispatched { lease_until: moment },
-        (StateName::Completed, 0, 0, Some(answer)) => State::Completed { at: moment, answer },
+        (StateName::Completed, 0, 0, Some(response)) => State::Completed { at: moment, response },
         (StateName::Tombstone, status, reason, None) => {
             let reason =
                 TombstoneReason::ALL.into_iter().find(|known| tombstone_code(*known) == reason)?;
             State::Tombstone { at: moment, status, reason }
         }
-        (StateName::Unknown, 0, reason, answer) => {
+        (StateName::Unknown, 0, reason, response) => {
             let reason =
                 UnknownReason::ALL.into_iter().find(|known| unknown_code(*known) == reason)?;
-            State::Unknown { at: moment, reason, answer }
+            State::Unknown { at: moment, reason, response }
         }
         (StateName::Expired, 0, 0, None) => State::Expired { at: moment },
         (StateName::Claimed | StateName::Dispatched | StateName::Completed, ..)
@@ -331,30 +336,30 @@ fn read_state(
     })
 }
 
-/// Appends an answer's bytes.
-pub fn encode_answer(answer: &Answer, out: &mut Vec<u8>) {
-    if answer.status == 0 {
+/// Appends a response's bytes.
+pub fn encode_response(response: &StoredResponse, out: &mut Vec<u8>) {
+    if response.status == 0 {
         out.push(SEALED_VERSION);
-        out.extend_from_slice(&answer.body);
+        out.extend_from_slice(&response.body);
         return;
     }
-    out.push(ANSWER_VERSION);
-    out.extend_from_slice(&answer.status.to_be_bytes());
-    push_len(out, answer.headers.len());
-    for (name, value) in &answer.headers {
+    out.push(RESPONSE_VERSION);
+    out.extend_from_slice(&response.status.to_be_bytes());
+    push_len(out, response.headers.len());
+    for (name, value) in &response.headers {
         push_sized(out, name.as_bytes());
         push_sized(out, value);
     }
-    push_sized(out, &answer.body);
+    push_sized(out, &response.body);
 }
 
-/// Decodes an answer. `None` for anything unexpected.
-pub fn decode_answer(bytes: &[u8]) -> Option<Answer> {
+/// Decodes a response. `None` for anything unexpected.
+pub fn decode_response(bytes: &[u8]) -> Option<StoredResponse> {
     let mut from = Cursor(bytes);
     match from.u8()? {
-        ANSWER_VERSION => {}
+        RESPONSE_VERSION => {}
         SEALED_VERSION => {
-            return Some(Answer { status: 0, headers: Vec::new(), body: from.0.to_vec() });
+            return Some(StoredResponse { status: 0, headers: Vec::new(), body: from.0.to_vec() });
         }
         _ => return None,
     }
@@ -370,15 +375,15 @@ pub fn decode_answer(bytes: &[u8]) -> Option<Answer> {
         headers.push((name, read_sized(&mut from)?.to_vec()));
     }
     let body = read_sized(&mut from)?.to_vec();
-    from.0.is_empty().then_some(Answer { status, headers, body })
+    from.0.is_empty().then_some(StoredResponse { status, headers, body })
 }
 
 /// An upper bound, so that encoding allocates once.
-pub(crate) fn answer_len_max(answer: &Answer) -> usize {
+pub(crate) fn response_len_max(response: &StoredResponse) -> usize {
     const LEN_MAX: usize = 10;
     let headers: usize =
-        answer.headers.iter().map(|(name, value)| name.len() + value.len() + 2 * LEN_MAX).sum();
-    3 + LEN_MAX + headers + LEN_MAX + answer.body.len()
+        response.headers.iter().map(|(name, value)| name.len() + value.len() + 2 * LEN_MAX).sum();
+    3 + LEN_MAX + headers + LEN_MAX + response.body.len()
 }
 
 fn push_sized(out: &mut Vec<u8>, bytes: &[u8]) {
@@ -437,8 +442,8 @@ mod tests {
         }
     }
 
-    fn answer() -> Answer {
-        Answer {
+    fn response() -> StoredResponse {
+        StoredResponse {
             status: 201,
             headers: vec![
                 ("location".into(), b"/v1/payments/7".to_vec()),
@@ -455,10 +460,10 @@ mod tests {
         vec![
             State::Claimed { lease_until: at },
             State::Dispatched { lease_until: at },
-            State::Completed { at, answer: answer() },
+            State::Completed { at, response: response() },
             State::Tombstone { at, status: 200, reason: TombstoneReason::Streamed },
-            State::Unknown { at, reason, answer: None },
-            State::Unknown { at, reason, answer: Some(answer()) },
+            State::Unknown { at, reason, response: None },
+            State::Unknown { at, reason, response: Some(response()) },
         ]
     }
 
@@ -539,7 +544,7 @@ mod tests {
     fn absurd_lengths_are_unreadable_and_cheap() {
         for len in ["ffffffffffffffffff01", "ffffffffffffffffff7f", "ffffffffffffffffffff01"] {
             let bytes = unhex(&format!("0100c8{len}")).expect("hexadecimal");
-            assert_eq!(decode_answer(&bytes), None, "{len}");
+            assert_eq!(decode_response(&bytes), None, "{len}");
         }
     }
 }

@@ -4,7 +4,7 @@
 //! Each identity is one string key, `<namespace>:{<identity>}`. It holds the bytes of
 //! [`crate::record`] and expires with the record. Routes that refuse expired keys have a second
 //! key, the marker, with an `x` appended to the name. A record's label has an `l` appended; it is
-//! deleted when the answer is stored. A string is used and not a hash: one command
+//! deleted when the response is stored. A string is used and not a hash: one command
 //! then writes value and expiry, as fast and with about 200 bytes less per record.
 //!
 //! Each event is one Lua script that touches only these keys. It reads Redis's clock and the
@@ -353,7 +353,7 @@ impl RedisStore {
     async fn add_to_page(&self, hour: u64, added: &LedgerPage) -> Result<LedgerPage, Error> {
         let ttl = (LEDGER_HOURS * 3600).to_string().into_bytes();
         // `answer` is simply the script's second argument. For this script it is the page's lifetime in seconds.
-        let args = ScriptArgs { head: ledger::write(added).into_bytes(), answer: ttl };
+        let args = ScriptArgs { head: ledger::write(added).into_bytes(), response: ttl };
         let (script_reply, _) =
             self.run(&self.scripts.ledger, self.keyspace.page(hour), args).await?;
         Ok(ledger::read(&String::from_utf8_lossy(script_reply.bytes())))
@@ -476,13 +476,13 @@ impl Store for RedisStore {
     ) -> StoreFuture<'a, ReserveVerdict> {
         // A reservation has no response, so that argument carries the label.
         let label = label.unwrap_or_default().encode(event.owner);
-        let args = ScriptArgs { answer: label, ..event.pack() };
+        let args = ScriptArgs { response: label, ..event.pack() };
         Box::pin(self.handle_packed(id, event, args))
     }
 
     fn label<'a>(&'a self, id: &'a Identity, owner: OwnerToken) -> StoreFuture<'a, Option<Label>> {
         Box::pin(async move {
-            let args = ScriptArgs { head: owner.0.to_vec(), answer: Vec::new() };
+            let args = ScriptArgs { head: owner.0.to_vec(), response: Vec::new() };
             let (reply, _) = self.run(&self.scripts.label, self.keyspace.name(id), args).await?;
             Ok(Label::from_body(reply.bytes()))
         })

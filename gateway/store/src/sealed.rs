@@ -2,7 +2,7 @@
 //! or its backups learns no response (`Answer`), and no fingerprint to test guesses against.
 //!
 //! - **Answers** are encrypted and authenticated, and bound to their identity and kind (finished or
-//!   ambiguous). An answer that is changed or moved to another record does not open. See
+//!   ambiguous). A response that is changed or moved to another record does not open. See
 //!   [`envelope`].
 //! - **Fingerprints** are stored as keyed tags, bound to their identity. See [`Keyring`].
 //! - **Messages** between gateways are sealed like answers, and bound to their channel. One that
@@ -11,7 +11,7 @@
 //!   as none. See [`label`].
 //!
 //! Not sealed: identities (which are digests), owners, fences, times, states, the status of a
-//! tombstone, the names of channels, and the length of an answer or message. With compression, an
+//! tombstone, the names of channels, and the length of a response or message. With compression, an
 //! answer's length depends on its content.
 //!
 //! # Keys
@@ -31,7 +31,7 @@
 //! These records are *unknown* with the reason `unreadable`, even on `retry` routes:
 //!
 //! - a record under a key that is not in the keyring;
-//! - an answer that does not decrypt;
+//! - a response that does not decrypt;
 //! - with [`UnsealedPolicy::Refuse`], a record that is not sealed.
 //!
 //! They are never "no record" and never a mismatch. Each cause is logged once. Restore the key, or
@@ -41,8 +41,8 @@
 //!
 //! # Compression
 //!
-//! Encrypted bytes do not compress, so this wrapper also compresses answers, with or without a key. See
-//! [`compression`]. Compressed answers are always read.
+//! Encrypted bytes do not compress, so this wrapper also compresses responses, with or without a key. See
+//! [`compression`]. Compressed responses are always read.
 
 mod compression;
 mod envelope;
@@ -54,14 +54,14 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use oncegate_core::{
-    Answer, Ending, Fence, Fingerprint, Finish, FinishVerdict, Identity, OwnerToken, Reassert,
+    Ending, Fence, Fingerprint, Finish, FinishVerdict, Identity, OwnerToken, Reassert,
     ReassertVerdict, Record, Reserve, ReserveVerdict, Resolution, Resolve, ResolveVerdict, State,
-    UnknownReason,
+    StoredResponse, UnknownReason,
 };
 use parking_lot::Mutex;
 
 use self::compression::COMPRESS_ABOVE;
-use self::envelope::{AnswerKind, CAUSES_MAX, is_sealed};
+use self::envelope::{CAUSES_MAX, ResponseKind, is_sealed};
 use self::keyring::StoredFingerprint;
 pub use self::keyring::{Keyring, KeyringError, SealingKey, SealingSwitch};
 use crate::record::unreadable_reservation;
@@ -94,7 +94,7 @@ impl Default for SealedOptions {
     }
 }
 
-/// A store wrapper that encrypts answers and fingerprints.
+/// A store wrapper that encrypts responses and fingerprints.
 pub struct SealedStore {
     inner: Arc<dyn Store>,
     ring: Arc<Keyring>,
@@ -139,27 +139,37 @@ impl SealedStore {
     fn stored_form(
         &self,
         id: &Identity,
-        kind: AnswerKind,
-        answer: &Answer,
-    ) -> Result<Option<Answer>, Error> {
+        kind: ResponseKind,
+        response: &StoredResponse,
+    ) -> Result<Option<StoredResponse>, Error> {
         let Some(key) = self.ring.current() else {
-            return Ok(self.compresses.then(|| compression::compress(answer)).flatten());
+            return Ok(self.compresses.then(|| compression::compress(response)).flatten());
         };
         let above = self.options.compress_above.or(self.compresses.then_some(COMPRESS_ABOVE));
-        envelope::seal(key, id, kind, answer, above).map(Some)
+        envelope::seal(key, id, kind, response, above).map(Some)
     }
 
-    fn seal(&self, id: &Identity, kind: AnswerKind, answer: Answer) -> Result<Answer, Error> {
-        Ok(self.stored_form(id, kind, &answer)?.unwrap_or(answer))
+    fn seal(
+        &self,
+        id: &Identity,
+        kind: ResponseKind,
+        response: StoredResponse,
+    ) -> Result<StoredResponse, Error> {
+        Ok(self.stored_form(id, kind, &response)?.unwrap_or(response))
     }
 
-    fn open(&self, id: &Identity, kind: AnswerKind, answer: Answer) -> Result<Answer, OpenError> {
-        let is_compressed = compression::is_compressed(&answer);
-        match (is_sealed(&answer) && !is_compressed, self.options.unsealed) {
-            (true, _) => envelope::open(&self.ring, id, kind, &answer).map_err(OpenError),
-            (false, UnsealedPolicy::Accept) if is_compressed => compression::decompress(&answer)
+    fn open(
+        &self,
+        id: &Identity,
+        kind: ResponseKind,
+        response: StoredResponse,
+    ) -> Result<StoredResponse, OpenError> {
+        let is_compressed = compression::is_compressed(&response);
+        match (is_sealed(&response) && !is_compressed, self.options.unsealed) {
+            (true, _) => envelope::open(&self.ring, id, kind, &response).map_err(OpenError),
+            (false, UnsealedPolicy::Accept) if is_compressed => compression::decompress(&response)
                 .ok_or_else(|| OpenError("its compressed response is damaged".to_owned())),
-            (false, UnsealedPolicy::Accept) => Ok(answer),
+            (false, UnsealedPolicy::Accept) => Ok(response),
             (false, UnsealedPolicy::Refuse) => Err(not_sealed()),
         }
     }
@@ -230,17 +240,17 @@ impl SealedStore {
 
     fn open_verdict(&self, id: &Identity, verdict: ReserveVerdict) -> ReserveVerdict {
         let opened = match verdict {
-            ReserveVerdict::Replay { answer, at, ran_for, expires_in } => self
-                .open(id, AnswerKind::Finished, answer)
-                .map(|answer| ReserveVerdict::Replay { answer, at, ran_for, expires_in }),
-            ReserveVerdict::Unknown { reason, answer: Some(answer) } => self
-                .open(id, AnswerKind::Ambiguous, answer)
-                .map(|answer| ReserveVerdict::Unknown { reason, answer: Some(answer) }),
+            ReserveVerdict::Replay { response, at, ran_for, expires_in } => self
+                .open(id, ResponseKind::Finished, response)
+                .map(|response| ReserveVerdict::Replay { response, at, ran_for, expires_in }),
+            ReserveVerdict::Unknown { reason, response: Some(response) } => self
+                .open(id, ResponseKind::Ambiguous, response)
+                .map(|response| ReserveVerdict::Unknown { reason, response: Some(response) }),
             verdict @ (ReserveVerdict::Proceed { .. }
             | ReserveVerdict::Mismatch
             | ReserveVerdict::Busy { .. }
             | ReserveVerdict::NotKept { .. }
-            | ReserveVerdict::Unknown { answer: None, .. }
+            | ReserveVerdict::Unknown { response: None, .. }
             | ReserveVerdict::Expired { .. }) => Ok(verdict),
         };
         opened.unwrap_or_else(|why| {
@@ -249,17 +259,24 @@ impl SealedStore {
         })
     }
 
-    /// Decrypts the record's answer. If that fails, the record is shown as unknown, with its other
+    /// Decrypts the record's response. If that fails, the record is shown as unknown, with its other
     /// fields intact.
     fn open_record(&self, id: &Identity, record: Record) -> Record {
         let (at, opened) = match record.state.clone() {
-            State::Completed { at, answer } => {
-                let answer = self.open(id, AnswerKind::Finished, answer);
-                (at, answer.map(|answer| State::Completed { at, answer }))
+            State::Completed { at, response } => {
+                let response = self.open(id, ResponseKind::Finished, response);
+                (at, response.map(|response| State::Completed { at, response }))
             }
-            State::Unknown { at, reason, answer: Some(answer) } => {
-                let answer = self.open(id, AnswerKind::Ambiguous, answer);
-                (at, answer.map(|answer| State::Unknown { at, reason, answer: Some(answer) }))
+            State::Unknown { at, reason, response: Some(response) } => {
+                let response = self.open(id, ResponseKind::Ambiguous, response);
+                (
+                    at,
+                    response.map(|response| State::Unknown {
+                        at,
+                        reason,
+                        response: Some(response),
+                    }),
+                )
             }
             // The fingerprint's key is missing. Retries get *unknown* for that reason, so show the record as unknown.
             State::Tombstone { at, .. }
@@ -270,12 +287,12 @@ impl SealedStore {
             State::Claimed { .. }
             | State::Dispatched { .. }
             | State::Tombstone { .. }
-            | State::Unknown { answer: None, .. }
+            | State::Unknown { response: None, .. }
             | State::Expired { .. } => return record,
         };
         let state = opened.unwrap_or_else(|why| {
             self.log_once(why);
-            State::Unknown { at, reason: UnknownReason::Unreadable, answer: None }
+            State::Unknown { at, reason: UnknownReason::Unreadable, response: None }
         });
         Record { state, ..record }
     }
@@ -337,15 +354,15 @@ impl Store for SealedStore {
         }
         Box::pin(async move {
             let ending = match event.ending {
-                Ending::Completed(answer) => {
-                    let stored = self.stored_form(id, AnswerKind::Finished, &answer)?;
-                    Ending::Completed(stored.map_or(answer, Arc::new))
+                Ending::Completed(response) => {
+                    let stored = self.stored_form(id, ResponseKind::Finished, &response)?;
+                    Ending::Completed(stored.map_or(response, Arc::new))
                 }
-                Ending::Unknown { reason, answer: Some(answer) } => {
-                    let answer = Some(self.seal(id, AnswerKind::Ambiguous, answer)?);
-                    Ending::Unknown { reason, answer }
+                Ending::Unknown { reason, response: Some(response) } => {
+                    let response = Some(self.seal(id, ResponseKind::Ambiguous, response)?);
+                    Ending::Unknown { reason, response }
                 }
-                ending @ (Ending::Tombstone { .. } | Ending::Unknown { answer: None, .. }) => {
+                ending @ (Ending::Tombstone { .. } | Ending::Unknown { response: None, .. }) => {
                     ending
                 }
             };
@@ -357,8 +374,8 @@ impl Store for SealedStore {
     fn resolve<'a>(&'a self, id: &'a Identity, event: Resolve) -> StoreFuture<'a, ResolveVerdict> {
         Box::pin(async move {
             let resolution = match event.resolution {
-                Resolution::Done(answer) => {
-                    Resolution::Done(self.seal(id, AnswerKind::Finished, answer)?)
+                Resolution::Done(response) => {
+                    Resolution::Done(self.seal(id, ResponseKind::Finished, response)?)
                 }
                 other @ (Resolution::DoneNotKept { .. }
                 | Resolution::NeverHappened

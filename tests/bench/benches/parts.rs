@@ -13,8 +13,8 @@ use divan::{Bencher, black_box};
 use http::HeaderValue;
 use oncegate_config::layers::Environment;
 use oncegate_core::{
-    Answer, Claim, Event, Fence, Fingerprint, OnUnknown, OwnerToken, Phases, Record, Reserve,
-    State, Timestamp, transition,
+    Claim, Event, Fence, Fingerprint, OnUnknown, OwnerToken, Phases, Record, Reserve, State,
+    StoredResponse, Timestamp, transition,
 };
 use oncegate_plugin_host::{Host, Limits, Part, PluginSource, Request, Wasi, digest, resolve};
 use oncegate_policy::loading::{Source, load};
@@ -44,7 +44,7 @@ fn completed() -> Record {
         refuse_for: Duration::ZERO,
         state: State::Completed {
             at: NOW,
-            answer: Answer { status: 201, headers, body: vec![b'x'; 300] },
+            response: StoredResponse { status: 201, headers, body: vec![b'x'; 300] },
         },
     }
 }

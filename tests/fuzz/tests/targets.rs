@@ -13,7 +13,7 @@ use oncegate_plugin_host::{Part, Request, digest, resolve, was_read_leniently};
 use oncegate_policy::loading::{Source, load};
 use oncegate_policy::matching::{PathPattern, canonical};
 use oncegate_policy::values::JsonPointer;
-use oncegate_store::record::{StoredRecord, decode, decode_answer, encode, encode_answer};
+use oncegate_store::record::{StoredRecord, decode, decode_response, encode, encode_response};
 use proptest::prelude::*;
 
 /// The HTTP library takes no longer URI. The gateway answers such a path with 400 or 414.
@@ -79,10 +79,10 @@ proptest! {
         if let StoredRecord::Readable(record) = decode(&bytes) {
             prop_assert_eq!(decode(&encode(&record)), StoredRecord::Readable(record));
         }
-        if let Some(answer) = decode_answer(&bytes) {
+        if let Some(response) = decode_response(&bytes) {
             let mut again = Vec::new();
-            encode_answer(&answer, &mut again);
-            prop_assert_eq!(decode_answer(&again), Some(answer));
+            encode_response(&response, &mut again);
+            prop_assert_eq!(decode_response(&again), Some(response));
         }
     }
 

@@ -5,7 +5,7 @@ use oncegate_test_support::upstream::End;
 use oncegate_test_support::world::KEY;
 use oncegate_test_support::{Reply, Request, StoreKind, case};
 
-use super::{FORM, Site, answer_of, form, post, route};
+use super::{FORM, Site, form, post, response_of, route};
 
 const CONSECUTIVE: (&str, &str) = ("only_consecutive", "true");
 
@@ -30,7 +30,7 @@ case!(on all,
 );
 
 case!(on all,
-    async fn clicks_at_once_on_the_third_action_run_once_and_get_its_answer(store) {
+    async fn clicks_at_once_on_the_third_action_run_once_and_get_its_response(store) {
         let site = start(store).await;
         site.outcomes(&[&form("/add")]).await;
         for round in 1..=5 {
@@ -68,7 +68,7 @@ case!(on all,
 );
 
 case!(on all,
-    async fn an_answer_that_only_the_second_click_got_counts_as_delivered(store) {
+    async fn a_response_that_only_the_second_click_got_counts_as_delivered(store) {
         let site = start(store).await;
         let (first, gate) = site.begin(&form("/add"), Reply::counted(1)).await;
         site.leave(first).await;
@@ -155,14 +155,14 @@ case!(on all,
         site.outcomes(&[&form("/remove")]).await;
         let second = site.click_again(1, &form("/add")).await;
         gate.open();
-        let first = answer_of(first).await;
+        let first = response_of(first).await;
         second.await.expect("the client lives").is_replay_of(first.is_fresh(201));
         site.gateway(1).send(form("/add")).await.is_replay_of(&first);
     }
 );
 
 case!(on all,
-    async fn an_answer_that_reached_nobody_is_replayed_after_other_writes(store) {
+    async fn a_response_that_reached_nobody_is_replayed_after_other_writes(store) {
         let site = start(store).await;
         let (add, remove) = (&form("/add"), &form("/remove"));
         site.abandon(add).await;
@@ -172,7 +172,7 @@ case!(on all,
 );
 
 case!(on all,
-    async fn an_action_whose_answer_was_too_large_can_be_repeated_too(store) {
+    async fn an_action_whose_response_was_too_large_can_be_repeated_too(store) {
         let site = Site::forms(store, &[CONSECUTIVE, ("max_answer", "\"1KiB\"")]).await;
         site.upstream.next(Reply::status(200).body([b'x'; 2000]));
         let (export, change) = (&form("/export"), &form("/change"));

@@ -1,12 +1,12 @@
-//! A duplicate that waits gets an answer above `max_answer`, which no replay has.
+//! A duplicate that waits gets a response above `max_answer`, which no replay has.
 //!
-//! Some tests name their store, because only PostgreSQL is shared and cannot carry an answer between gateways.
+//! Some tests name their store, because only PostgreSQL is shared and cannot carry a response between gateways.
 
 use oncegate_test_support::upstream::End;
 use oncegate_test_support::wait::patiently;
-use oncegate_test_support::{Answer, Reply, StoreKind, case};
+use oncegate_test_support::{Reply, Response, StoreKind, case};
 
-use super::{Site, answer_of, form};
+use super::{Site, form, response_of};
 
 /// More than the buffers of the sockets hold.
 const SIZE: usize = 24 << 20;
@@ -15,7 +15,7 @@ const MAX_ANSWER: (&str, &str) = ("max_answer", "\"64KiB\"");
 
 async fn start(store: StoreKind) -> Site {
     let mut site = Site::forms(store, &[MAX_ANSWER]).await;
-    // Only Redis carries such an answer to another gateway.
+    // Only Redis carries such a response to another gateway.
     if store != StoreKind::Redis {
         site.gateways.truncate(1);
     }
@@ -34,10 +34,13 @@ fn export(size: usize) -> Reply {
 }
 
 #[track_caller]
-fn assert_has_file(answer: &Answer, outcome: &str, size: usize) {
-    assert_eq!((answer.status, answer.outcome(), answer.body.len()), (200, Some(outcome), size));
-    assert!(answer.body == file(size), "other bytes");
-    assert_eq!(answer.headers.has("set-cookie"), outcome == "fresh");
+fn assert_has_file(response: &Response, outcome: &str, size: usize) {
+    assert_eq!(
+        (response.status, response.outcome(), response.body.len()),
+        (200, Some(outcome), size)
+    );
+    assert!(response.body == file(size), "other bytes");
+    assert_eq!(response.headers.has("set-cookie"), outcome == "fresh");
 }
 
 case!(on all,
@@ -64,7 +67,7 @@ case!(on all,
         let there = site.click_again(1, &form("/export")).await;
         let before = site.gateway(0).memory_peak_bytes();
         gate.open();
-        assert_has_file(&answer_of(first).await, "fresh", SIZE);
+        assert_has_file(&response_of(first).await, "fresh", SIZE);
         for duplicate in [here, there] {
             assert_has_file(&duplicate.await.expect("the client lives"), "replayed", SIZE);
         }
@@ -80,7 +83,7 @@ case!(on all,
         let second = site.click_again(0, &form("/export")).await;
         gate.open();
         assert_has_file(&second.await.expect("the client lives"), "replayed", SIZE);
-        assert!(patiently("the break", first.answer("POST")).await.is_err());
+        assert!(patiently("the break", first.response("POST")).await.is_err());
     }
 );
 
@@ -94,7 +97,7 @@ case!(on all,
         second.send(&form("/export")).await.expect("the request is sent");
         site.until_commands(0, "reserve", before + 2).await;
         gate.open();
-        assert!(patiently("the break", second.answer("POST")).await.is_err());
+        assert!(patiently("the break", second.response("POST")).await.is_err());
         assert_eq!(site.upstream.runs(), 1);
     }
 );
@@ -106,7 +109,7 @@ case!(on all,
         let (first, gate) = site.begin(&form("/export"), private).await;
         let second = site.click_again(0, &form("/export")).await;
         gate.open();
-        assert_has_file(&answer_of(first).await, "fresh", 1 << 20);
+        assert_has_file(&response_of(first).await, "fresh", 1 << 20);
         assert_eq!(second.await.expect("the client lives").outcome(), Some("tombstone"));
     }
 );
@@ -117,7 +120,7 @@ async fn on_postgres_a_second_click_at_another_gateway_is_told_that_the_file_is_
     let (first, gate) = site.begin(&form("/export"), export(2 << 20)).await;
     let second = site.click_again(1, &form("/export")).await;
     gate.open();
-    assert_has_file(&answer_of(first).await, "fresh", 2 << 20);
+    assert_has_file(&response_of(first).await, "fresh", 2 << 20);
     second.await.expect("the client lives").is_problem(409, "answer-not-kept", "never");
     assert_eq!(site.upstream.runs(), 1);
 }

@@ -9,7 +9,7 @@ mod undelivered;
 use oncegate_test_support::http1::Connection;
 use oncegate_test_support::wait::until;
 use oncegate_test_support::{
-    Answer, Gate, Gateway, Policy, Reply, Request, Route, Store, StoreKind, Upstream,
+    Gate, Gateway, Policy, Reply, Request, Response, Route, Store, StoreKind, Upstream,
 };
 use tokio::task::JoinHandle;
 
@@ -60,8 +60,8 @@ impl Site {
     async fn outcomes(&self, requests: &[&Request]) -> String {
         let mut outcomes = Vec::new();
         for (number, request) in requests.iter().enumerate() {
-            let answer = self.gateway(number).send((*request).clone()).await;
-            outcomes.push(answer.outcome().unwrap_or("passed").to_owned());
+            let response = self.gateway(number).send((*request).clone()).await;
+            outcomes.push(response.outcome().unwrap_or("passed").to_owned());
         }
         outcomes.join(" ")
     }
@@ -85,7 +85,7 @@ impl Site {
     }
 
     /// Sends a duplicate of a running request, and returns when it waits.
-    async fn click_again(&self, gateway: usize, request: &Request) -> JoinHandle<Answer> {
+    async fn click_again(&self, gateway: usize, request: &Request) -> JoinHandle<Response> {
         let before = self.commands(gateway, "reserve").await;
         let waiting = self.gateway(gateway).spawn_send(request.clone());
         // A waiter asks twice: before and after it subscribes.
@@ -93,7 +93,7 @@ impl Site {
         waiting
     }
 
-    /// Executes a request whose client leaves before the answer.
+    /// Executes a request whose client leaves before the response.
     async fn abandon(&self, request: &Request) {
         let before = self.commands(0, "finish").await;
         let (client, gate) = self.begin(request, Reply::counted(self.upstream.runs() + 1)).await;
@@ -129,8 +129,8 @@ fn form(path: &str) -> Request {
     post(path).header("Content-Type", FORM).body("item=7")
 }
 
-async fn answer_of(mut client: Connection) -> Answer {
-    oncegate_test_support::wait::patiently("the answer", client.answer("POST"))
+async fn response_of(mut client: Connection) -> Response {
+    oncegate_test_support::wait::patiently("the answer", client.response("POST"))
         .await
         .expect("a whole answer")
 }

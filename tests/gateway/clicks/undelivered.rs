@@ -1,4 +1,4 @@
-//! `keep_undelivered`: an answer that reached no client outlives a short retention.
+//! `keep_undelivered`: a response that reached no client outlives a short retention.
 
 use std::time::{Duration, Instant};
 
@@ -6,7 +6,7 @@ use oncegate_test_support::wait::until;
 use oncegate_test_support::world::KEY;
 use oncegate_test_support::{Gate, Reply, Request, StoreKind, case};
 
-use super::{Site, answer_of, form};
+use super::{Site, form, response_of};
 
 const RETENTION: Duration = Duration::from_secs(2);
 
@@ -20,14 +20,14 @@ async fn until_it_runs(site: &Site, request: &Request) {
     until("the request to run again", runs).await;
 }
 
-/// Waits until an answer that is delivered now has expired.
+/// Waits until a response that is delivered now has expired.
 async fn let_retention_pass(site: &Site) {
     site.outcomes(&[&form("/clock")]).await;
     until_it_runs(site, &form("/clock")).await;
 }
 
 case!(on all,
-    async fn an_answer_without_a_client_is_kept_and_its_retention_begins_with_the_replay(store) {
+    async fn a_response_without_a_client_is_kept_and_its_retention_begins_with_the_replay(store) {
         let site = start(store).await;
         site.abandon(&form("/order")).await;
         let_retention_pass(&site).await;
@@ -66,12 +66,12 @@ case!(on all,
 );
 
 case!(on all,
-    async fn an_answer_that_came_after_answer_within_is_kept(store) {
+    async fn a_response_that_came_after_answer_within_is_kept(store) {
         let settings =
             [("retention", "\"2s\""), ("keep_undelivered", "\"10m\""), ("answer_within", "\"2s\"")];
         let site = Site::forms(store, &settings).await;
         let (client, gate) = site.begin(&form("/order"), Reply::counted(1)).await;
-        assert_eq!(answer_of(client).await.outcome(), Some("still-running"));
+        assert_eq!(response_of(client).await.outcome(), Some("still-running"));
         gate.open();
         site.until_commands(0, "finish", 1).await;
         let_retention_pass(&site).await;

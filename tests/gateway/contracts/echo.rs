@@ -18,7 +18,7 @@ fn echoing(execution: &Execution) -> Reply {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_answer_echoes_its_own_request_and_never_the_first() {
+async fn every_response_echoes_its_own_request_and_never_the_first() {
     let world = world_with(ECHO).await;
     world.upstream.always(echoing);
     let first = world.send(payment(KEY).header(ID, "first")).await;
@@ -60,7 +60,7 @@ async fn two_requests_at_a_time_each_get_their_own_echo() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_unguarded_route_follows_its_contract_and_a_shadow_route_changes_no_answer() {
+async fn an_unguarded_route_follows_its_contract_and_a_shadow_route_changes_no_response() {
     let contract = "{ preset = \"acp\", refusals.upstream-failed.status = 503 }";
     let mut world = World::start(StoreKind::Embedded, |upstream| {
         let shadow = Route::guarded(OPERATION, PAYMENTS).set("mode", "\"shadow\"");
@@ -92,10 +92,10 @@ async fn a_page_of_an_allowed_origin_can_read_the_headers_of_the_contract() {
         (payment(KEY), &["x-interaction-id"][..]),
         (payment_of(KEY, OTHER_BODY), &["x-interaction-id", "x-should-retry", "x-error"][..]),
     ] {
-        let answer = world.send(from_page(request)).await;
-        let exposed = answer.header("Access-Control-Expose-Headers").unwrap_or_default();
+        let response = world.send(from_page(request)).await;
+        let exposed = response.header("Access-Control-Expose-Headers").unwrap_or_default();
         for name in names {
-            assert!(exposed.split(", ").any(|shown| shown == *name), "{name}: {answer:?}");
+            assert!(exposed.split(", ").any(|shown| shown == *name), "{name}: {response:?}");
         }
     }
 }

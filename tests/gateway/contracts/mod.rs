@@ -7,7 +7,7 @@ mod refusals;
 mod repeatable;
 mod should_retry;
 
-use oncegate_test_support::{Answer, Policy, StoreKind, World};
+use oncegate_test_support::{Policy, Response, StoreKind, World};
 use serde_json::Value;
 
 const OTHER_BODY: &str = "{\"amount\":1}";
@@ -19,6 +19,6 @@ async fn world_with(contract: &str) -> World {
 }
 
 #[track_caller]
-fn json_of(answer: &Answer) -> Value {
-    serde_json::from_slice(&answer.body).unwrap_or_else(|error| panic!("{error}: {answer:?}"))
+fn json_of(response: &Response) -> Value {
+    serde_json::from_slice(&response.body).unwrap_or_else(|error| panic!("{error}: {response:?}"))
 }

@@ -47,16 +47,16 @@ async fn acp_refusals_are_flat_and_have_its_codes_and_types() {
     let missing = world.send(Request::post(PAYMENTS).json(BODY)).await;
     world.upstream.next(Reply::nothing(End::Close));
     let lost = world.pay("lost").await;
-    for (answer, status, kind, code) in [
+    for (response, status, kind, code) in [
         (running, 409, "invalid_request", "idempotency_in_flight"),
         (mismatch, 422, "invalid_request", "idempotency_conflict"),
         (missing, 400, "invalid_request", "idempotency_key_required"),
         (lost, 502, "processing_error", "outcome-unknown"),
     ] {
-        let body = json_of(&answer);
+        let body = json_of(&response);
         let message = body["message"].as_str().expect("a message");
         assert_eq!(body, json!({ "type": kind, "code": code, "message": message }));
-        assert_eq!(answer.status, status, "{answer:?}");
+        assert_eq!(response.status, status, "{response:?}");
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use oncegate_test_support::policy::{OPERATION, PAYMENTS};
 use oncegate_test_support::upstream::End;
 use oncegate_test_support::world::BODY;
-use oncegate_test_support::{Answer, Policy, Reply, Request, Route, StoreKind, World};
+use oncegate_test_support::{Policy, Reply, Request, Response, Route, StoreKind, World};
 
 use super::{OTHER_BODY, json_of};
 
@@ -35,8 +35,8 @@ fn repeatable(id: &str, first_sent: &str, body: &str) -> Request {
     Request::post(PAYMENTS).header(ID, id).header(FIRST_SENT, first_sent).json(body)
 }
 
-fn result(answer: &Answer) -> (u16, Option<&str>) {
-    (answer.status, answer.header("Repeatability-Result"))
+fn result(response: &Response) -> (u16, Option<&str>) {
+    (response.status, response.header("Repeatability-Result"))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -71,9 +71,9 @@ async fn incomplete_or_old_headers_are_rejected_and_reserve_nothing() {
         (repeatable("a", "yesterday", BODY), 400, "key-invalid"),
         (repeatable("a", &minutes_ago(61), BODY), 412, "first-sent-out-of-range"),
     ] {
-        let answer = world.send(request).await;
-        assert_eq!(result(&answer), (status, Some("rejected")), "{answer:?}");
-        assert_eq!(json_of(&answer)["error"]["code"], code);
+        let response = world.send(request).await;
+        assert_eq!(result(&response), (status, Some("rejected")), "{response:?}");
+        assert_eq!(json_of(&response)["error"]["code"], code);
     }
     assert_eq!(world.upstream.runs(), 0);
     world.send(repeatable("a", &minutes_ago(0), BODY)).await.is_fresh(201);

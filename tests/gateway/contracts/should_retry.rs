@@ -1,16 +1,16 @@
-//! `contract.should_retry`: SDKs retry only where a retry can get another answer.
+//! `contract.should_retry`: SDKs retry only where a retry can get another response.
 
 use oncegate_test_support::policy::{OPERATION, PAYMENTS};
 use oncegate_test_support::upstream::End;
 use oncegate_test_support::world::{KEY, payment, payment_of};
-use oncegate_test_support::{Answer, Policy, Reply, Request, Route, StoreKind, World};
+use oncegate_test_support::{Policy, Reply, Request, Response, Route, StoreKind, World};
 
 use super::{OTHER_BODY, world_with};
 
 const HEADER: &str = "Stripe-Should-Retry";
 
-fn advice(answer: &Answer) -> (u16, Option<&str>) {
-    (answer.status, answer.header(HEADER))
+fn advice(response: &Response) -> (u16, Option<&str>) {
+    (response.status, response.header(HEADER))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -32,9 +32,9 @@ case!(on all,
             assert_eq!(protocol.status(first.is_fresh(200)).0, OK);
             joined.push(world.join(protocol.version(), &world.gateways[0], &request).await);
             for reader in joined {
-                let answer = reader.finish().await;
-                assert_eq!(protocol.status(answer.is_replay_of(&first)).0, OK);
-                assert_eq!(answer.trailers, first.trailers, "{protocol:?}");
+                let response = reader.finish().await;
+                assert_eq!(protocol.status(response.is_replay_of(&first)).0, OK);
+                assert_eq!(response.trailers, first.trailers, "{protocol:?}");
             }
         }
     }
@@ -65,8 +65,8 @@ case!(on all,
             first.reset();
             grpc.end(call, OK).await;
             for twin in twins {
-                let answer = twin.finish().await;
-                assert_eq!((grpc.status(&answer).0, answer.outcome()), (OK, Some("replayed")));
+                let response = twin.finish().await;
+                assert_eq!((grpc.status(&response).0, response.outcome()), (OK, Some("replayed")));
             }
         }
     }
@@ -132,7 +132,7 @@ async fn a_call_that_breaks_ends_with_the_status_unknown_for_every_reader() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_call_in_shadow_mode_gets_its_answer_and_its_trailers_unchanged() {
+async fn a_call_in_shadow_mode_gets_its_response_and_its_trailers_unchanged() {
     let route = LiveWorld::http2_route("pay").set("mode", "\"shadow\"");
     let world = LiveWorld::start(StoreKind::Embedded, &[route]).await;
     for protocol in PROTOCOLS {
@@ -141,8 +141,8 @@ async fn a_call_in_shadow_mode_gets_its_answer_and_its_trailers_unchanged() {
         for request in [request.clone(), request, protocol.keyless("pay"), malformed] {
             let (reader, call) = protocol.begin(&world, &request).await;
             protocol.end(call, OK).await;
-            let answer = reader.finish().await;
-            assert_eq!((protocol.status(&answer).0, answer.outcome()), (OK, None));
+            let response = reader.finish().await;
+            assert_eq!((protocol.status(&response).0, response.outcome()), (OK, None));
         }
     }
 }

@@ -35,8 +35,8 @@ async fn a_client_stream_with_a_key_is_refused_without_waiting_for_its_end() {
     let cases = [(Protocol::Grpc, 2), (Protocol::Connect, 2), (Protocol::Grpc, 1)];
     for (protocol, count) in cases {
         let request = protocol.request(&world, "pay");
-        let answer = upload(&world, protocol, &request, count).await.finish().await;
-        let (code, message) = protocol.status(&answer);
+        let response = upload(&world, protocol, &request, count).await.finish().await;
+        let (code, message) = protocol.status(&response);
         assert!(code == UNIMPLEMENTED && message.contains("stream"), "{code}: {message}");
 
         let whole = request.clone().body(protocol.message(b"one of many").repeat(2));

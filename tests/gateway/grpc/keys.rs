@@ -2,7 +2,7 @@
 
 use oncegate_test_support::live::LiveWorld;
 use oncegate_test_support::live::Version::Http2;
-use oncegate_test_support::{Answer, Request, StoreKind};
+use oncegate_test_support::{Request, Response, StoreKind};
 
 use super::protocol::{COMPRESSED, INVALID_ARGUMENT, OK, PROTOCOLS, Protocol, gzip};
 
@@ -22,7 +22,7 @@ async fn start() -> LiveWorld {
     world
 }
 
-async fn succeeds(world: &LiveWorld, protocol: Protocol, request: &Request) -> Answer {
+async fn succeeds(world: &LiveWorld, protocol: Protocol, request: &Request) -> Response {
     let (reader, call) = protocol.begin(world, request).await;
     assert_eq!(call.body, request.content());
     protocol.end(call, OK).await;
@@ -66,7 +66,7 @@ async fn the_key_is_read_from_a_field_in_every_protocol() {
     let unary = Request::post("/flat").header("Connect-Protocol-Version", "1");
     let unary = unary.header("Content-Type", "application/proto").body(field(3, world.new_key()));
     let (reader, call) = world.execute(Http2, &unary).await;
-    call.answer(200, &[("content-type", "application/proto")], field(1, "paid")).await;
+    call.respond(200, &[("content-type", "application/proto")], field(1, "paid")).await;
     let first = reader.finish().await;
     world.retry(&unary).await.is_replay_of(&first);
 }
@@ -89,9 +89,9 @@ async fn a_message_without_a_readable_key_is_refused() {
         Vec::new(),
     ] {
         let request = grpc.keyless("flat").header("grpc-encoding", "gzip").body(&body);
-        let answer = world.retry(&request).await;
-        let (code, message) = grpc.status(&answer);
-        assert!(code != OK && !message.is_empty(), "{answer:?}");
-        assert!(matches!(answer.outcome(), Some("invalid" | "refused")), "{answer:?}");
+        let response = world.retry(&request).await;
+        let (code, message) = grpc.status(&response);
+        assert!(code != OK && !message.is_empty(), "{response:?}");
+        assert!(matches!(response.outcome(), Some("invalid" | "refused")), "{response:?}");
     }
 }

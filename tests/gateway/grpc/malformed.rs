@@ -8,7 +8,7 @@ use super::protocol::{COMPRESSED, OK, PROTOCOLS, Protocol, UNKNOWN, gzip};
 use crate::common::retry_outcome;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_answer_without_a_readable_status_is_unknown() {
+async fn a_response_without_a_readable_status_is_unknown() {
     use Protocol::{Connect, Grpc, Web, WebText};
     let world = LiveWorld::start(StoreKind::Embedded, &[LiveWorld::http2_route("pay")]).await;
     let success = [("grpc-status", "0")];
@@ -79,9 +79,9 @@ async fn a_call_that_breaks_within_a_message_never_completes_that_message() {
         call.send(half).await;
         reader.reads(half).await;
         drop(call);
-        if let Ok(answer) = reader.try_finish().await {
-            assert_eq!(answer.body, [&protocol.message(b"first"), half].concat(), "{protocol:?}");
-            assert_ne!(answer.trailers.one("grpc-status"), Some("0"));
+        if let Ok(response) = reader.try_finish().await {
+            assert_eq!(response.body, [&protocol.message(b"first"), half].concat(), "{protocol:?}");
+            assert_ne!(response.trailers.one("grpc-status"), Some("0"));
         }
         assert_eq!(retry_outcome(&world, &request).await, "unknown", "{protocol:?}");
     }

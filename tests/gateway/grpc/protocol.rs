@@ -8,7 +8,7 @@ use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use oncegate_test_support::live::{Call, LiveWorld, Reader, Version};
-use oncegate_test_support::{Answer, Request};
+use oncegate_test_support::{Request, Response};
 use serde_json::{Value, json};
 
 pub(super) const OK: usize = 0;
@@ -97,7 +97,7 @@ impl Protocol {
         self.frame(0, content)
     }
 
-    /// The flags and the content of the frame that ends an answer. gRPC has trailers instead.
+    /// The flags and the content of the frame that ends a response. gRPC has trailers instead.
     pub(super) fn ending(self, code: usize) -> (u8, Vec<u8>) {
         match (self, code) {
             (Self::Connect, OK) => (2, b"{}".to_vec()),
@@ -120,7 +120,7 @@ impl Protocol {
         call.head(200, &[("content-type", self.media_type())]).await;
     }
 
-    /// Ends an answer whose head was sent.
+    /// Ends a response whose head was sent.
     pub(crate) async fn end(self, mut call: Call, code: usize) {
         if self == Self::Grpc {
             let code = code.to_string();
@@ -139,17 +139,17 @@ impl Protocol {
         (reader, call)
     }
 
-    /// The status and its message, as a client's library finds them. Panics if the answer is malformed.
+    /// The status and its message, as a client's library finds them. Panics if the response is malformed.
     #[track_caller]
-    pub(crate) fn status(self, answer: &Answer) -> (usize, String) {
-        assert_eq!(answer.status, 200, "{answer:?}");
+    pub(crate) fn status(self, response: &Response) -> (usize, String) {
+        assert_eq!(response.status, 200, "{response:?}");
         let family = |media_type: &'_ str| media_type.split('+').next().map(str::to_owned);
-        assert_eq!(answer.header("content-type").and_then(family), family(self.media_type()));
-        let in_headers = [&answer.headers, &answer.trailers].into_iter().find_map(|headers| {
+        assert_eq!(response.header("content-type").and_then(family), family(self.media_type()));
+        let in_headers = [&response.headers, &response.trailers].into_iter().find_map(|headers| {
             let code = headers.one("grpc-status")?.parse().expect("a number");
             Some((code, headers.one("grpc-message").unwrap_or_default().to_owned()))
         });
-        let last = self.frames(&answer.body).pop();
+        let last = self.frames(&response.body).pop();
         match (self, in_headers, last) {
             (Self::Connect, _, Some((2, content))) => {
                 connect_error(&serde_json::from_slice::<Value>(&content).expect("JSON")["error"])
@@ -163,7 +163,7 @@ impl Protocol {
             (Self::Grpc, Some(status), _) | (Self::Web | Self::WebText, Some(status), None) => {
                 status
             }
-            _ => panic!("no status of {self:?}: {answer:?}"),
+            _ => panic!("no status of {self:?}: {response:?}"),
         }
     }
 

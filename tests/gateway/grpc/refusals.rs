@@ -2,7 +2,7 @@
 
 use oncegate_test_support::live::LiveWorld;
 use oncegate_test_support::live::Version::Http2;
-use oncegate_test_support::{Answer, Request, StoreKind, Upstream};
+use oncegate_test_support::{Request, Response, StoreKind, Upstream};
 use serde_json::Value;
 
 use super::protocol::{
@@ -18,27 +18,27 @@ fn keyless(form: Form, route: &str) -> Request {
 }
 
 #[track_caller]
-fn assert_refusal(form: Form, answer: &Answer, code: usize, outcome: &str) {
+fn assert_refusal(form: Form, response: &Response, code: usize, outcome: &str) {
     let (found, message) = match form {
-        Some(protocol) => protocol.status(answer),
+        Some(protocol) => protocol.status(response),
         None => {
-            assert!(answer.status >= 400, "{answer:?}");
-            assert_eq!(answer.header("content-type"), Some("application/json"));
-            connect_error(&serde_json::from_slice::<Value>(&answer.body).expect("JSON"))
+            assert!(response.status >= 400, "{response:?}");
+            assert_eq!(response.header("content-type"), Some("application/json"));
+            connect_error(&serde_json::from_slice::<Value>(&response.body).expect("JSON"))
         }
     };
-    assert_eq!((found, answer.outcome()), (code, Some(outcome)), "{form:?}: {message}");
-    assert!(!message.is_empty() && answer.headers.has("idempotency-retry"), "{answer:?}");
+    assert_eq!((found, response.outcome()), (code, Some(outcome)), "{form:?}: {message}");
+    assert!(!message.is_empty() && response.headers.has("idempotency-retry"), "{response:?}");
     if form == Some(Protocol::Grpc) {
-        assert!(answer.headers.has("grpc-status") && answer.body.is_empty(), "{answer:?}");
+        assert!(response.headers.has("grpc-status") && response.body.is_empty(), "{response:?}");
         assert!(message.bytes().all(|byte| (0x20..0x7f).contains(&byte)), "{message:?}");
-        let pushback = answer.header(PUSHBACK).map(|text| text.parse::<i64>().expect("a number"));
+        let pushback = response.header(PUSHBACK).map(|text| text.parse::<i64>().expect("a number"));
         match code {
             // Without `Retry-After`, the client's own backoff sets the pause.
-            UNAVAILABLE if !answer.headers.has("retry-after") => assert_eq!(pushback, None),
-            UNAVAILABLE => assert!(pushback.is_some_and(|pause| pause >= 0), "{answer:?}"),
-            UNKNOWN | DEADLINE_EXCEEDED => assert_eq!(pushback, Some(-1), "{answer:?}"),
-            _ => assert!(pushback.is_none_or(|pause| pause < 0), "{answer:?}"),
+            UNAVAILABLE if !response.headers.has("retry-after") => assert_eq!(pushback, None),
+            UNAVAILABLE => assert!(pushback.is_some_and(|pause| pause >= 0), "{response:?}"),
+            UNKNOWN | DEADLINE_EXCEEDED => assert_eq!(pushback, Some(-1), "{response:?}"),
+            _ => assert!(pushback.is_none_or(|pause| pause < 0), "{response:?}"),
         }
     }
 }
@@ -84,7 +84,7 @@ async fn each_refusal_has_its_status_in_every_protocol() {
             protocol.head(&mut call).await;
             protocol.end(call, OK).await;
         } else {
-            call.answer(200, &[("content-type", "application/json")], "{}").await;
+            call.respond(200, &[("content-type", "application/json")], "{}").await;
         }
         reader.finish().await;
         refuses(&request, ALREADY_EXISTS, "tombstone").await;
@@ -114,6 +114,6 @@ async fn each_refusal_has_its_status_in_every_protocol() {
 async fn a_store_that_is_down_is_unavailable() {
     let mut world = LiveWorld::start(StoreKind::Redis, &[LiveWorld::http2_route("pay")]).await;
     world.store.server().kill();
-    let answer = world.retry(&Protocol::Grpc.request(&world, "pay")).await;
-    assert_refusal(Some(Protocol::Grpc), &answer, UNAVAILABLE, "store-error");
+    let response = world.retry(&Protocol::Grpc.request(&world, "pay")).await;
+    assert_refusal(Some(Protocol::Grpc), &response, UNAVAILABLE, "store-error");
 }

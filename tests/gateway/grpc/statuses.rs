@@ -17,7 +17,7 @@ const RETRIES: [&str; 17] = [
     "replayed", "replayed", "replayed", RUNS, "unknown", "unknown", "unknown", RUNS,
 ];
 
-/// Executes a call whose answer has a head, no message, and this status.
+/// Executes a call whose response has a head, no message, and this status.
 async fn ends_with(world: &LiveWorld, protocol: Protocol, route: &str, code: usize) -> Request {
     let request = protocol.request(world, route);
     let (reader, mut call) = world.execute(protocol.version(), &request).await;
@@ -54,15 +54,15 @@ case!(on all,
                 let (reader, call) = world.execute(Http2, &request).await;
                 let mut headers = vec![("content-type", protocol.media_type()), ("grpc-status", &number)];
                 headers.extend(pushback.map(|pushback| (PUSHBACK, pushback)));
-                call.answer(200, &headers, "").await;
-                let mut answers = vec![reader.finish().await];
+                call.respond(200, &headers, "").await;
+                let mut responses = vec![reader.finish().await];
                 assert_eq!(retry_outcome(&world, &request).await, expected, "{code} {pushback:?}");
                 if expected == "replayed" {
-                    answers.push(world.retry(&request).await);
+                    responses.push(world.retry(&request).await);
                 }
-                for answer in answers {
-                    assert_eq!(answer.header("grpc-status"), Some(number.as_str()), "{answer:?}");
-                    assert!(answer.body.is_empty() && answer.trailers.0.is_empty(), "{answer:?}");
+                for response in responses {
+                    assert_eq!(response.header("grpc-status"), Some(number.as_str()), "{response:?}");
+                    assert!(response.body.is_empty() && response.trailers.0.is_empty(), "{response:?}");
                 }
             }
         }
@@ -121,9 +121,9 @@ async fn unary_fails(world: &LiveWorld, route: &str, status: u16, name: &str) ->
     let request = connect_unary(route).key(world.new_key());
     let (reader, call) = world.execute(Http1, &request).await;
     let error = json!({ "code": name }).to_string();
-    call.answer(status, &[("content-type", "application/json")], &error).await;
-    let answer = reader.finish().await;
-    assert_eq!((answer.status, answer.text()), (status, error));
+    call.respond(status, &[("content-type", "application/json")], &error).await;
+    let response = reader.finish().await;
+    assert_eq!((response.status, response.text()), (status, error));
     request
 }
 
@@ -144,7 +144,7 @@ async fn an_error_of_unary_connect_or_of_a_proxy_counts_by_its_http_status() {
     for (status, expected) in [(429, RUNS), (502, "unknown")] {
         let request = Protocol::Grpc.request(&world, "pay");
         let (reader, call) = world.execute(Http2, &request).await;
-        call.answer(status, &[("content-type", "text/html")], "<h1>proxy</h1>").await;
+        call.respond(status, &[("content-type", "text/html")], "<h1>proxy</h1>").await;
         reader.finish().await;
         assert_eq!(retry_outcome(&world, &request).await, expected, "{status}");
     }
@@ -180,7 +180,7 @@ async fn a_waiting_twin_runs_when_the_first_call_was_not_executed() {
     let (first, call) = world.execute(Http2, &request).await;
     let mut twin = Reader::open(Http2, world.gateways[0].address(), &request).await;
     twin.stays_silent().await;
-    call.answer(200, &[("content-type", grpc.media_type()), ("grpc-status", "8")], "").await;
+    call.respond(200, &[("content-type", grpc.media_type()), ("grpc-status", "8")], "").await;
     assert_eq!(first.finish().await.outcome(), Some("released"));
     let mut call =
         oncegate_test_support::wait::patiently("the twin", world.upstream.next_call()).await;
@@ -190,15 +190,15 @@ async fn a_waiting_twin_runs_when_the_first_call_was_not_executed() {
     assert_eq!(grpc.status(twin.finish().await.is_fresh(200)).0, OK);
 }
 
-/// The answer is not kept, but its status still says what became of the operation.
+/// The response is not kept, but its status still says what became of the operation.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_status_of_an_answer_beyond_max_answer_is_read() {
+async fn the_status_of_a_response_beyond_max_answer_is_read() {
     let route = LiveWorld::http2_route("pay").set("max_answer", "\"1KiB\"");
     let buffered = LiveWorld::http2_route("buffered").set("max_answer", "\"1KiB\"");
     let routes = [route, buffered.set("stream", "{ answers = \"none\" }")];
     let world = LiveWorld::start(StoreKind::Embedded, &routes).await;
 
-    // A route without streams settles such an answer before its status has come.
+    // A route without streams settles such a response before its status has come.
     let (grpc, request) = (Protocol::Grpc, Protocol::Grpc.request(&world, "buffered"));
     let (reader, mut call) = world.execute(Http2, &request).await;
     grpc.head(&mut call).await;

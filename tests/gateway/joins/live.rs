@@ -134,12 +134,12 @@ case!(on all,
         packed.push(world.join(Http1, &world.gateways[0], &accepting).await);
         unpacked.push(world.join(Http1, &world.gateways[0], &plain).await);
         for reader in packed {
-            let answer = reader.finish().await;
-            assert_eq!(answer.is_replay_of(&first).header("content-encoding"), Some("gzip"));
+            let response = reader.finish().await;
+            assert_eq!(response.is_replay_of(&first).header("content-encoding"), Some("gzip"));
         }
         for reader in unpacked {
-            let answer = reader.finish().await;
-            assert_eq!((answer.header("content-encoding"), answer.text()), (None, [ONE, TWO].concat()));
+            let response = reader.finish().await;
+            assert_eq!((response.header("content-encoding"), response.text()), (None, [ONE, TWO].concat()));
         }
         let resumed = world.retry(&plain.header("Last-Event-ID", "1")).await;
         assert_eq!((resumed.header("content-encoding"), resumed.text().as_str()), (None, TWO));

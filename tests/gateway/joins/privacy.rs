@@ -70,9 +70,9 @@ case!(on all,
         let first = reader.finish().await;
         assert!(private.iter().all(|(name, _)| first.headers.has(name)), "{first:?}");
         for reader in joined {
-            let answer = reader.finish().await;
+            let response = reader.finish().await;
             for (name, _) in private {
-                assert!(!answer.headers.has(name) && !answer.trailers.has(name), "{name}: {answer:?}");
+                assert!(!response.headers.has(name) && !response.trailers.has(name), "{name}: {response:?}");
             }
         }
     }

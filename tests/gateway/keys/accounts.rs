@@ -14,7 +14,7 @@ fn by_token(upstream: &Upstream, field: &str, value: &str) -> Policy {
     Policy::with(upstream).route(route)
 }
 
-/// Each of these runs, and its retry gets its own answer.
+/// Each of these runs, and its retry gets its own response.
 async fn each_runs_once(world: &World, requests: &[Request]) {
     for request in requests {
         let first = world.send(request.clone()).await;

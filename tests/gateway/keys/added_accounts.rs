@@ -21,12 +21,12 @@ fn call(key: &str, account: Option<&str>) -> Request {
 }
 
 /// Sends one key for each account in turn, and then the retries.
-async fn each_gets_its_own_answer(gateway: &Gateway, key: &str, accounts: &[Option<&str>]) {
-    let mut answers = Vec::new();
+async fn each_gets_its_own_response(gateway: &Gateway, key: &str, accounts: &[Option<&str>]) {
+    let mut responses = Vec::new();
     for account in accounts {
-        answers.push(gateway.send(call(key, *account)).await);
+        responses.push(gateway.send(call(key, *account)).await);
     }
-    for (account, first) in accounts.iter().zip(&answers) {
+    for (account, first) in accounts.iter().zip(&responses) {
         gateway.send(call(key, *account)).await.is_replay_of(first.is_fresh(201));
     }
 }
@@ -43,8 +43,8 @@ case!(on all, async fn earlier_records_are_found_and_new_ones_are_not_shared(sto
     gateway.send(call("a", None)).await.is_replay_of(of_platform.is_fresh(201));
     gateway.send(call("b", Some("1"))).await.is_replay_of(of_account.is_fresh(201));
     assert_eq!(gateway.send(call("unknown", Some("1"))).await.outcome(), Some("unknown"));
-    each_gets_its_own_answer(&gateway, "c", &[None, Some("1"), Some("2")]).await;
-    each_gets_its_own_answer(&gateway, "d", &[Some("1"), None, Some("2")]).await;
+    each_gets_its_own_response(&gateway, "c", &[None, Some("1"), Some("2")]).await;
+    each_gets_its_own_response(&gateway, "d", &[Some("1"), None, Some("2")]).await;
     assert_eq!(upstream.runs(), 9);
     gateway.reload_refused(without_accounts(&upstream), "would run again").await;
 });
@@ -61,8 +61,8 @@ case!(on shared because "it needs two gateways", async fn a_retry_runs_once_whil
         let first = one.send(call(key, account)).await;
         other.send(call(key, account)).await.is_replay_of(first.is_fresh(201));
     }
-    each_gets_its_own_answer(new, "e", &[None, Some("1"), Some("2")]).await;
-    each_gets_its_own_answer(new, "f", &[Some("1"), Some("2")]).await;
+    each_gets_its_own_response(new, "e", &[None, Some("1"), Some("2")]).await;
+    each_gets_its_own_response(new, "f", &[Some("1"), Some("2")]).await;
     new.send(call("f", None)).await.is_mismatch();
     assert_eq!(world.upstream.runs(), 9);
 });

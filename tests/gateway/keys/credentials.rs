@@ -51,11 +51,11 @@ case!(on all,
                 let key = format!("\"8e03978e-40d5-43e8-bc93-{at:012}\"");
                 world.send(payment(key).header("Authorization", authorization))
             };
-            let answer = send(first).await;
-            answer.is_fresh(201);
-            send(again).await.is_replay_of(&answer);
+            let response = send(first).await;
+            response.is_fresh(201);
+            send(again).await.is_replay_of(&response);
             // The same bytes, as a proxy sends them again.
-            send(first).await.is_replay_of(&answer);
+            send(first).await.is_replay_of(&response);
             send(other).await.is_fresh(201);
             assert_eq!(world.upstream.runs(), 2 * (at + 1), "{first}");
         }
@@ -67,9 +67,9 @@ case!(on all,
 async fn a_credential_without_a_stable_part_is_refused() {
     let world = World::start(StoreKind::Embedded, by_authorization).await;
     for authorization in ["Negotiate YIIB", "NTLM TlRM", "Acme id=7, nonce=8, signature=9"] {
-        let answer = world.send(payment(KEY).header("Authorization", authorization)).await;
-        answer.is_problem(401, "scope-missing", "same-key");
-        assert!(answer.text().contains("made anew for each request"), "{}", answer.text());
+        let response = world.send(payment(KEY).header("Authorization", authorization)).await;
+        response.is_problem(401, "scope-missing", "same-key");
+        assert!(response.text().contains("made anew for each request"), "{}", response.text());
     }
     assert_eq!(world.upstream.runs(), 0);
 }

@@ -9,7 +9,7 @@ use oncegate_test_support::redis_wire::RedisWire;
 use oncegate_test_support::wait::until;
 use oncegate_test_support::world::BODY;
 use oncegate_test_support::{
-    Answer, Gate, Gateway, Policy, Reply, Request, Route, Store, Upstream, case,
+    Gate, Gateway, Policy, Reply, Request, Response, Route, Store, Upstream, case,
 };
 
 use crate::common::utc;
@@ -105,7 +105,7 @@ async fn start_forgetting_keys(store: &Store, policy: Policy) -> Gateway {
 }
 
 /// Asserts that one request ran, and that the other got the replay or `in-progress`.
-fn assert_one_ran(one: &Answer, two: &Answer) {
+fn assert_one_ran(one: &Response, two: &Response) {
     let (fresh, other) = match one.outcome() {
         Some("fresh") => (one, two),
         _ => (two, one),
@@ -445,9 +445,9 @@ async fn overlap_ends(change: Change) {
         }
         // The count is the same here. But the new fingerprint accepts reformatted JSON.
         let reformatted = pay_with(&key, "{\"currency\":\"EUR\",\"amount\":1250}");
-        let answer = gateway.send(reformatted).await;
+        let response = gateway.send(reformatted).await;
         script_calls(&wire);
-        (answer.outcome() == Some("replayed")).then_some(())
+        (response.outcome() == Some("replayed")).then_some(())
     })
     .await;
     gateway.send(pay("during")).await.is_replay_of(&during);
@@ -471,7 +471,7 @@ async fn fault_l3_a_lost_redis_reply_at_any_position_is_retried() {
     gateway.send(pay("scripts-are-loaded")).await.is_fresh(201);
     for nth in 1..=4 {
         let key = format!("lost-{nth}");
-        wire.lose_answer(nth);
+        wire.lose_response(nth);
         let first = gateway.send(pay(&key)).await;
         assert_eq!(wire.lost(), nth, "the answer was lost");
         first.is_fresh(201);
@@ -511,14 +511,14 @@ async fn fault_l3_a_crash_between_the_two_reservations_runs_nothing_twice() {
             let gateway = Gateway::start(&store, &policy).await;
             let what = format!("two_phase {two_phase}, call {nth}: the lease to end");
             until(&what, async || {
-                let answer = gateway.send(pay("doomed")).await;
-                if answer.outcome() == Some("in-progress") {
-                    answer.is_in_progress();
+                let response = gateway.send(pay("doomed")).await;
+                if response.outcome() == Some("in-progress") {
+                    response.is_in_progress();
                     return None;
                 }
                 match heals {
-                    true => drop(answer.is_fresh(201)),
-                    false => drop(answer.is_unknown()),
+                    true => drop(response.is_fresh(201)),
+                    false => drop(response.is_unknown()),
                 }
                 Some(())
             })
@@ -527,8 +527,8 @@ async fn fault_l3_a_crash_between_the_two_reservations_runs_nothing_twice() {
             // A gateway with the old policy gives the same outcome.
             let old_policy = old(&upstream).to_string();
             let before = Gateway::start(&store, old_policy).await;
-            let answer = before.send(pay("doomed")).await;
-            assert_eq!(answer.outcome(), Some(if heals { "replayed" } else { "unknown" }));
+            let response = before.send(pay("doomed")).await;
+            assert_eq!(response.outcome(), Some(if heals { "replayed" } else { "unknown" }));
             assert_eq!(upstream.runs(), if heals { runs + 1 } else { runs });
         }
     }

@@ -2,7 +2,7 @@
 //! sends the text only when the server asks for it or has failed.
 
 use oncegate_test_support::{
-    Answer, Gateway, Policy, Reply, Request, Route, Store, StoreKind, Upstream, case,
+    Gateway, Policy, Reply, Request, Response, Route, Store, StoreKind, Upstream, case,
 };
 
 const PAY: &str = "mutation Pay($id: ID!) { pay(id: $id) { ok } }";
@@ -25,7 +25,7 @@ impl GraphqlApi {
         Self { upstream, gateway, _store: store }
     }
 
-    async fn send(&self, body: &str) -> Answer {
+    async fn send(&self, body: &str) -> Response {
         self.gateway.send(Request::post("/graphql").json(body)).await
     }
 }
@@ -53,8 +53,8 @@ fn with_both(id: u32) -> String {
 }
 
 #[track_caller]
-fn is_unprotected(answer: &Answer) {
-    assert_eq!((answer.status, answer.outcome()), (201, Some("unprotected")), "{answer:?}");
+fn is_unprotected(response: &Response) {
+    assert_eq!((response.status, response.outcome()), (201, Some("unprotected")), "{response:?}");
 }
 
 case!(on all,

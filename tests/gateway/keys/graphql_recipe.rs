@@ -1,6 +1,6 @@
 //! The settings of `builtin:graphql` that its recipe turns on: a client's key, every mutation, and accounts.
 
-use oncegate_test_support::{Answer, Policy, Reply, Request, Route, StoreKind, Upstream, World};
+use oncegate_test_support::{Policy, Reply, Request, Response, Route, StoreKind, Upstream, World};
 use serde_json::{Value, json};
 
 const PAY: &str = "mutation Pay { pay { id } }";
@@ -47,7 +47,7 @@ fn upload(boundary: &str, file: &str) -> Request {
 }
 
 /// Sends a request and its retry, and returns the first response.
-async fn runs_once(world: &World, request: Request) -> Answer {
+async fn runs_once(world: &World, request: Request) -> Response {
     let first = world.send(request.clone()).await;
     world.send(request).await.is_replay_of(first.is_fresh(201));
     first

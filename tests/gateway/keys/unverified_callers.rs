@@ -7,7 +7,7 @@ use oncegate_test_support::policy::{OPERATION, PAYMENTS};
 use oncegate_test_support::upstream::End;
 use oncegate_test_support::world::{KEY, by_authorization, payment, payment_of};
 use oncegate_test_support::{
-    Answer, Gate, Policy, Reply, Request, Route, StoreKind, Upstream, World, case,
+    Gate, Policy, Reply, Request, Response, Route, StoreKind, Upstream, World, case,
 };
 use serde_json::{Value, json};
 
@@ -30,7 +30,7 @@ fn overlap_with(settings: &str) -> String {
 }
 
 #[track_caller]
-fn assert_withheld(response: &Answer) {
+fn assert_withheld(response: &Response) {
     response.is_problem(409, "answer-withheld", "never");
 }
 

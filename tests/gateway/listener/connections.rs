@@ -48,7 +48,7 @@ async fn the_proxy_protocol_gives_the_client_address_for_connection_limits() {
 async fn is_closed(mut client: Connection) -> bool {
     // The connection may be closed before the request is written.
     let _ = client.send(&payment("\"closed\"")).await;
-    client.answer("POST").await.is_err()
+    client.response("POST").await.is_err()
 }
 
 #[tokio::test]
@@ -97,14 +97,14 @@ async fn resume_after_idle<S: AsyncRead + AsyncWrite + Unpin>(
     other.exchange(&request).await.is_replay_of(&first);
     for number in 2..=4 {
         sleep(IDLE).await;
-        let answer = client.exchange(&request).await;
-        answer.is_replay_of(&first);
-        assert_eq!(answer.headers.has("Connection"), number == 4, "the last of four is told so");
+        let response = client.exchange(&request).await;
+        response.is_replay_of(&first);
+        assert_eq!(response.headers.has("Connection"), number == 4, "the last of four is told so");
     }
     // A malformed second request is refused, also long after the first one.
     let good = String::from_utf8(request.bytes(peer)).expect("text");
     other.send_bytes(good.replacen("\r\nHost", "\nHost", 1).as_bytes()).await.expect("sent");
-    other.answer("POST").await.expect("an answer").is_problem(400, "bad-request", "never");
+    other.response("POST").await.expect("an answer").is_problem(400, "bad-request", "never");
 }
 
 /// The upstream has already received the start of it.
@@ -117,9 +117,9 @@ async fn a_malformed_body_on_a_streamed_route_gives_400() {
     let mut client = world.gateway.connect().await;
     let head = Request::new("PUT", "/upload").chunked(1).head_bytes(world.gateway.address());
     client.send_bytes(&[&head[..], b"5\r\nhello\n0\r\n\r\n"].concat()).await.expect("sent");
-    let answer = client.answer("PUT").await.expect("an answer");
-    answer.is_problem(400, "bad-request", "never");
-    assert_eq!(answer.header("Connection"), Some("close"));
+    let response = client.response("PUT").await.expect("an answer");
+    response.is_problem(400, "bad-request", "never");
+    assert_eq!(response.header("Connection"), Some("close"));
     assert_eq!(world.upstream.runs(), 0, "it never was a whole request");
 }
 
@@ -131,7 +131,7 @@ async fn a_refusal_is_not_lost_in_a_reset() {
     let mut request = payment(KEY).body(vec![b'x'; 4 << 20]).bytes(world.gateway.address());
     request.truncate(3 << 20);
     stream.write_all(&request).await.expect("all of it is taken");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.expect("no reset");
-    assert!(answer.starts_with("HTTP/1.1 413 "), "{answer}");
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await.expect("no reset");
+    assert!(response.starts_with("HTTP/1.1 413 "), "{response}");
 }

@@ -23,13 +23,13 @@ async fn a_request_that_its_head_decides_is_refused_without_100_continue() {
     ] {
         let mut client = world.gateway.connect().await;
         client.send_head(&request).await.expect("sent");
-        let answer = patiently("the answer", client.answer("POST")).await.expect("an answer");
-        answer.is_problem(status, code, retry);
-        assert!(answer.informational.is_empty(), "{answer:?}");
-        assert_eq!(answer.header("Connection"), Some("close"), "the body may come or not");
-        let answer = http2::upload(world.gateway.address(), &request).await.expect("an answer");
-        answer.is_problem(status, code, retry);
-        assert!(answer.informational.is_empty(), "{answer:?}");
+        let response = patiently("the answer", client.response("POST")).await.expect("an answer");
+        response.is_problem(status, code, retry);
+        assert!(response.informational.is_empty(), "{response:?}");
+        assert_eq!(response.header("Connection"), Some("close"), "the body may come or not");
+        let response = http2::upload(world.gateway.address(), &request).await.expect("an answer");
+        response.is_problem(status, code, retry);
+        assert!(response.informational.is_empty(), "{response:?}");
     }
     assert_eq!(world.upstream.runs(), 0);
     let mut client = world.gateway.connect().await;
@@ -37,9 +37,9 @@ async fn a_request_that_its_head_decides_is_refused_without_100_continue() {
     let interim = patiently("the word to go on", client.next_bytes()).await.expect("bytes");
     assert!(interim.starts_with(b"HTTP/1.1 100 "), "{}", String::from_utf8_lossy(&interim));
     client.send_bytes(&large).await.expect("sent");
-    let answer = patiently("the answer", client.answer("POST")).await.expect("an answer");
-    answer.is_fresh(201);
-    assert!(!answer.headers.has("Connection"));
+    let response = patiently("the answer", client.response("POST")).await.expect("an answer");
+    response.is_fresh(201);
+    assert!(!response.headers.has("Connection"));
 }
 
 /// Java before release 20 waits for ever if the first response is anything else.
@@ -61,11 +61,11 @@ async fn java_gets_100_continue_before_a_refusal() {
         let interim = patiently("the word to go on", client.next_bytes()).await.expect("bytes");
         assert!(interim.starts_with(b"HTTP/1.1 100 "), "{}", String::from_utf8_lossy(&interim));
         client.send_bytes(request.content()).await.expect("all of it is taken");
-        let answer = patiently("the answer", client.answer("POST")).await.expect("an answer");
-        answer.is_problem(status, code, retry);
-        let answer = http2::upload(world.gateway.address(), &request).await.expect("an answer");
-        answer.is_problem(status, code, retry);
-        assert_eq!(answer.informational, [100]);
+        let response = patiently("the answer", client.response("POST")).await.expect("an answer");
+        response.is_problem(status, code, retry);
+        let response = http2::upload(world.gateway.address(), &request).await.expect("an answer");
+        response.is_problem(status, code, retry);
+        assert_eq!(response.informational, [100]);
     }
     assert_eq!(world.upstream.runs(), 0);
 }
@@ -80,8 +80,8 @@ async fn an_http2_client_gets_100_continue() {
     guarded.is_fresh(201);
     let open = expecting(Request::post(OPEN).body(BODY));
     let open = http2::upload(world.gateway.address(), &open).await.expect("an answer");
-    for answer in [guarded, open] {
-        assert_eq!((answer.status, answer.informational), (201, vec![100]));
+    for response in [guarded, open] {
+        assert_eq!((response.status, response.informational), (201, vec![100]));
     }
     for run in world.upstream.executions() {
         assert_eq!(run.body, BODY.as_bytes());

@@ -4,7 +4,7 @@ use oncegate_test_support::tls::Authority;
 use oncegate_test_support::wait::{patiently, until};
 use oncegate_test_support::world::BODY;
 use oncegate_test_support::{
-    Answer, Connection, Gate, Gateway, Reply, Request, Store, StoreKind, Upstream,
+    Connection, Gate, Gateway, Reply, Request, Response, Store, StoreKind, Upstream,
 };
 use tokio::io::{AsyncRead, AsyncWrite};
 
@@ -16,16 +16,17 @@ async fn half_close<S: AsyncRead + AsyncWrite + Unpin>(
     mut client: Connection<S>,
     request: &Request,
     upstream: &Upstream,
-) -> Answer {
+) -> Response {
     let (gate, runs) = (Gate::new(), upstream.runs());
     upstream.next(Reply::counted(runs + 1).after_informational(103).held_by(&gate));
     client.send(request).await.expect("sent");
     client.finish_sending().await.expect("closed");
     upstream.until_runs(runs + 1).await;
     gate.open();
-    let answer = patiently("the answer", client.answer(request.method())).await.expect("an answer");
+    let response =
+        patiently("the answer", client.response(request.method())).await.expect("an answer");
     assert!(client.next_bytes().await.expect("the end").is_empty());
-    answer
+    response
 }
 
 /// With and without TLS.
@@ -41,12 +42,12 @@ async fn a_half_closed_client_gets_its_response() {
             .iter()
             .enumerate()
     {
-        let answer = half_close(world.gateway.connect().await, request, &world.upstream).await;
-        assert_eq!((answer.status, answer.text()), (201, format!("{{\"run\":{}}}", 2 * n + 1)));
+        let response = half_close(world.gateway.connect().await, request, &world.upstream).await;
+        assert_eq!((response.status, response.text()), (201, format!("{{\"run\":{}}}", 2 * n + 1)));
         let stream = authority.client().connect(secure.address()).await.expect("connected");
         let client = Connection::over(secure.address(), stream);
-        let answer = half_close(client, request, &world.upstream).await;
-        assert_eq!((answer.status, answer.text()), (201, format!("{{\"run\":{}}}", 2 * n + 2)));
+        let response = half_close(client, request, &world.upstream).await;
+        assert_eq!((response.status, response.text()), (201, format!("{{\"run\":{}}}", 2 * n + 2)));
     }
     // Also the second of two pipelined requests, with a response that is larger than any buffer.
     let large = "x".repeat(8 << 20);
@@ -57,8 +58,8 @@ async fn a_half_closed_client_gets_its_response() {
     client.send_bytes(&request.repeat(2)).await.expect("sent");
     client.finish_sending().await.expect("closed");
     for expected in ["first", &large] {
-        let answer = patiently("the answer", client.answer("GET")).await.expect("an answer");
-        assert!(answer.text() == expected, "{} bytes", answer.body.len());
+        let response = patiently("the answer", client.response("GET")).await.expect("an answer");
+        assert!(response.text() == expected, "{} bytes", response.body.len());
     }
 }
 
@@ -83,7 +84,7 @@ async fn an_idle_stream_ends_when_its_client_disconnects() {
     world.upstream.next(events);
     let mut client = world.gateway.connect().await;
     client.send(&Request::get(OPEN)).await.expect("sent");
-    patiently("the head", client.answer_head("GET")).await.expect("a head");
+    patiently("the head", client.response_head("GET")).await.expect("a head");
     let connections = async || world.gateway.metrics().await.sum("oncegate_connections", &[]);
     assert_eq!(connections().await, 1);
     drop(client);

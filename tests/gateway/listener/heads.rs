@@ -27,8 +27,8 @@ async fn unescaped_characters_in_a_query_are_escaped() {
     assert_eq!(world.upstream.executions()[1].query(), Some("%3C%22`%3E"));
     // An invalid target is refused and counted.
     for target in ["open", "./open", "http://"] {
-        let answer = world.send(Request::get(target)).await;
-        answer.is_problem(400, "bad-request", "never");
+        let response = world.send(Request::get(target)).await;
+        response.is_problem(400, "bad-request", "never");
     }
     assert!(refusal_count(&world.gateway.metrics().await, "bad-request") >= 2);
     assert_eq!(world.upstream.runs(), 2);
@@ -78,8 +78,8 @@ async fn an_ambiguous_head_is_refused_and_nothing_is_forwarded() {
     ] {
         let mut connection = Connection::to(world.gateway.address()).await;
         connection.send_bytes(&raw(method, target, &lines)).await.expect("sent");
-        let answer = connection.answer("POST").await.expect("an answer");
-        answer.is_problem(400, "bad-request", "never");
+        let response = connection.response("POST").await.expect("an answer");
+        response.is_problem(400, "bad-request", "never");
     }
     assert_eq!(world.upstream.runs(), 0);
     world.pay(KEY).await.is_fresh(201);
@@ -138,10 +138,11 @@ async fn a_malformed_head_is_refused_with_its_reason() {
         let bad = good.replacen(from, to, 1);
         let mut client = world.gateway.connect().await;
         client.send_bytes(format!("{good}{bad}").as_bytes()).await.expect("sent");
-        assert_eq!(client.answer("POST").await.expect("the good one's").status, 201);
-        let answer = client.answer("POST").await.unwrap_or_else(|error| panic!("{to}: {error}"));
-        answer.is_problem(status, code, "never");
-        assert_eq!(answer.headers.one("Connection"), Some("close"));
+        assert_eq!(client.response("POST").await.expect("the good one's").status, 201);
+        let response =
+            client.response("POST").await.unwrap_or_else(|error| panic!("{to}: {error}"));
+        response.is_problem(status, code, "never");
+        assert_eq!(response.headers.one("Connection"), Some("close"));
         assert!(client.next_bytes().await.expect("the end").is_empty());
     }
     assert_eq!(world.upstream.runs(), 1);

@@ -52,20 +52,20 @@ async fn a_connection_that_was_refused_is_served_again_only_after_retry_after() 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unread_replays_stay_within_answer_memory() {
-    const ANSWER: usize = 16 << 20;
+    const RESPONSE: usize = 16 << 20;
     let world = World::start(StoreKind::Embedded, |upstream| {
         let route = Route::guarded(OPERATION, PAYMENTS).set("max_answer", "\"32MiB\"");
         Policy::with(upstream).route(route).section("[overload]\nanswer_memory = \"40MiB\"\n")
     })
     .await;
-    world.upstream.next(Reply::status(201).body(vec![b'x'; ANSWER]));
+    world.upstream.next(Reply::status(201).body(vec![b'x'; RESPONSE]));
     let first = world.pay(KEY).await;
     first.is_fresh(201);
     let mut clients = Vec::new();
     for _ in 0..6 {
         let mut client = Connection::to(world.gateway.address()).await;
         client.send(&payment(KEY)).await.expect("sent");
-        let head = patiently("an answer", client.answer_head("POST")).await.expect("an answer");
+        let head = patiently("an answer", client.response_head("POST")).await.expect("an answer");
         clients.push((head, client));
     }
     let replays = clients.iter().filter(|(head, _)| head.outcome() == Some("replayed")).count();
@@ -87,16 +87,16 @@ async fn unread_replays_stay_within_answer_memory() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn large_answers_that_end_together_stay_within_the_budget_and_are_all_stored() {
-    let idle = large::large_answers(1).await;
-    let growth_mib = (large::large_answers(200).await - idle) / f64::from(1 << 20);
+async fn large_responses_that_end_together_stay_within_the_budget_and_are_all_stored() {
+    let idle = large::large_responses(1).await;
+    let growth_mib = (large::large_responses(200).await - idle) / f64::from(1 << 20);
     // The budget, 32 MiB for copies on the way to the store, and 160 KiB for each operation.
     assert!(growth_mib < 64.0 + 32.0 + 32.0, "{growth_mib} MiB");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_answer_that_waits_for_memory_keeps_its_lease_and_outlasts_the_upstream_timeout() {
-    const ANSWER: usize = 16 << 20;
+async fn a_response_that_waits_for_memory_keeps_its_lease_and_outlasts_the_upstream_timeout() {
+    const RESPONSE: usize = 16 << 20;
     let world = World::start(StoreKind::Embedded, |upstream| {
         let route = Route::guarded(OPERATION, PAYMENTS).set("max_answer", "\"32MiB\"");
         let route = route.set("upstream_timeout", "\"3s\"").set("lease", "\"3s\"");
@@ -104,14 +104,14 @@ async fn an_answer_that_waits_for_memory_keeps_its_lease_and_outlasts_the_upstre
     })
     .await;
     let gate = Gate::new();
-    world.upstream.always(|_| Reply::status(201).body(vec![b'x'; ANSWER]));
+    world.upstream.always(|_| Reply::status(201).body(vec![b'x'; RESPONSE]));
     world.pay("\"unread\"").await.is_fresh(201);
-    world.upstream.next(Reply::status(201).body(vec![b'y'; ANSWER]).held_by(&gate));
+    world.upstream.next(Reply::status(201).body(vec![b'y'; RESPONSE]).held_by(&gate));
     let waiting = world.gateway.spawn_send(payment(KEY));
     world.upstream.until_runs(2).await;
     let mut unread = Connection::to(world.gateway.address()).await;
     unread.send(&payment("\"unread\"")).await.expect("sent");
-    let head = patiently("an answer", unread.answer_head("POST")).await.expect("an answer");
+    let head = patiently("an answer", unread.response_head("POST")).await.expect("an answer");
     assert_eq!(head.outcome(), Some("replayed"));
     gate.open();
     until("six renewals, which take longer than the timeout", async || {
@@ -122,7 +122,7 @@ async fn an_answer_that_waits_for_memory_keeps_its_lease_and_outlasts_the_upstre
     world.pay("\"new\"").await.is_problem(503, "overloaded", "same-key");
     drop(unread);
     let first = waiting.await.expect("the client lives");
-    assert_eq!((first.status, first.body.len()), (201, ANSWER));
+    assert_eq!((first.status, first.body.len()), (201, RESPONSE));
     until("a replay", async || {
         let again = world.pay(KEY).await;
         (again.status == 201).then(|| assert!(again.body == first.body))
@@ -131,16 +131,16 @@ async fn an_answer_that_waits_for_memory_keeps_its_lease_and_outlasts_the_upstre
     assert_eq!(world.upstream.runs(), 2);
 }
 
-/// This takes the 30 s for which an answer waits.
+/// This takes the 30 s for which a response waits.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_memory_a_success_is_passed_on_with_a_warning_and_a_failure_is_still_read() {
-    const ANSWER: usize = 16 << 20;
+    const RESPONSE: usize = 16 << 20;
     let world = World::start(StoreKind::Embedded, |upstream| {
         let route = Route::guarded(OPERATION, PAYMENTS).set("max_answer", "\"32MiB\"");
         Policy::with(upstream).route(route).section("[overload]\nmemory = \"24MiB\"\n")
     })
     .await;
-    let (gate, large) = (Gate::new(), |status| Reply::status(status).body(vec![b'x'; ANSWER]));
+    let (gate, large) = (Gate::new(), |status| Reply::status(status).body(vec![b'x'; RESPONSE]));
     world.upstream.next(large(201));
     world.pay("\"unread\"").await.is_fresh(201);
     let mut waiting = Vec::new();
@@ -151,22 +151,23 @@ async fn without_memory_a_success_is_passed_on_with_a_warning_and_a_failure_is_s
     }
     let mut unread = Connection::to(world.gateway.address()).await;
     unread.send(&payment("\"unread\"")).await.expect("sent");
-    patiently("an answer", unread.answer_head("POST")).await.expect("an answer");
+    patiently("an answer", unread.response_head("POST")).await.expect("an answer");
     gate.open();
-    for answer in waiting {
-        assert_eq!(answer.await.expect("the client lives").body.len(), ANSWER);
+    for response in waiting {
+        assert_eq!(response.await.expect("the client lives").body.len(), RESPONSE);
     }
     world.gateway.until_logged("a response is passed on, and will not be stored").await;
     drop(unread);
     let retry = async |key| {
-        let admitted = async || Some(world.pay(key).await).filter(|answer| answer.status != 503);
+        let admitted =
+            async || Some(world.pay(key).await).filter(|response| response.status != 503);
         until("room for a retry", admitted).await
     };
     let success = retry("\"success\"").await;
     assert!(success.status == 409 && success.text().contains("answer-not-kept"), "{success:?}");
     // Its body could have shown that the operation ran, so it was read and stored.
     let failure = retry("\"failure\"").await;
-    assert_eq!((failure.status, failure.body.len()), (504, ANSWER));
+    assert_eq!((failure.status, failure.body.len()), (504, RESPONSE));
     assert_eq!(world.upstream.runs(), 3);
 }
 
@@ -211,8 +212,8 @@ async fn a_queued_request_is_served_and_one_beyond_the_queue_is_refused() {
     let mut third = world.gateway.spawn_send(tenant_payment_of("a", "\"3\""));
     // The later one finds the queue full.
     let (rejected, waiting) = tokio::select! {
-        answer = &mut second => (answer, third),
-        answer = &mut third => (answer, second),
+        response = &mut second => (response, third),
+        response = &mut third => (response, second),
     };
     rejected.expect("the client lives").is_problem(503, "overloaded", "same-key");
     gate.open();

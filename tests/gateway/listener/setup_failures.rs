@@ -40,7 +40,7 @@ async fn send_repeatedly(gateway: &Gateway, bytes: &[u8]) {
 async fn is_served(gateway: &Gateway, client: Client) -> bool {
     let Ok(stream) = client.connect(gateway.address()).await else { return false };
     let mut connection = Connection::over(gateway.address(), stream);
-    connection.send(&payment(KEY)).await.is_ok() && connection.answer("POST").await.is_ok()
+    connection.send(&payment(KEY)).await.is_ok() && connection.response("POST").await.is_ok()
 }
 
 async fn problem_count(gateway: &Gateway) -> u64 {

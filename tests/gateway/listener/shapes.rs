@@ -9,7 +9,7 @@ const BODY_BYTES: usize = 1 << 20;
 /// Eight times the body, and as much again for a new thread and its code.
 const GROWTH_BYTES_MAX: u64 = 16 << 20;
 
-/// The answer's status, if the request has not raised the gateway's memory by much.
+/// The response's status, if the request has not raised the gateway's memory by much.
 async fn send(request: Request, reply: Reply) -> u16 {
     let world = World::start(StoreKind::Embedded, |upstream| {
         let route = Route::guarded(OPERATION, PAYMENTS);

@@ -24,8 +24,8 @@ async fn http1_and_http2_work_over_tls_1_2_and_1_3() {
         let client = authority.client().version(version).offering(&["h2", "http/1.1"]);
         let stream = client.connect(peer).await.expect("connected");
         assert_eq!(stream.get_ref().1.alpn_protocol(), Some(&b"h2"[..]));
-        let answer = http2::over(peer, stream, &payment(format!("\"{n}-2\""))).await;
-        answer.expect("an answer").is_fresh(201);
+        let response = http2::over(peer, stream, &payment(format!("\"{n}-2\""))).await;
+        response.expect("an answer").is_fresh(201);
     }
     let stranger = Authority::new().client().connect(peer).await;
     assert!(stranger.is_err(), "another authority vouches for nothing here");
@@ -85,7 +85,7 @@ async fn client_certificates_are_required_or_optional_and_always_verified() {
         let ask = async |client: oncegate_test_support::tls::Client| {
             let mut client = Connection::over(peer, client.connect(peer).await.ok()?);
             client.send(&payment(KEY)).await.ok()?;
-            client.answer("POST").await.ok().map(|answer| answer.status)
+            client.response("POST").await.ok().map(|response| response.status)
         };
         let billing = authority.client().showing(authority.identity("billing"));
         assert_eq!(ask(billing).await, Some(201), "{demand}");

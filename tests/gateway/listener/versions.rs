@@ -63,20 +63,20 @@ async fn http2_cookie_fields_are_joined_into_one_header() {
 async fn a_body_above_the_limit_gets_413_over_http2() {
     let world = tenant_world().await;
     let request = tenant_payment(KEY).body(vec![b'x'; 5 << 20]);
-    let answer = http2::upload(world.gateway.address(), &request).await.expect("an answer");
-    answer.is_problem(413, "body-too-large", "never");
+    let response = http2::upload(world.gateway.address(), &request).await.expect("an answer");
+    response.is_problem(413, "body-too-large", "never");
     // The same on an unguarded route, where the upstream refuses the request.
     world.upstream.next(Reply::status(403).body("no").closing());
     let request = Request::post(OPEN).body(vec![b'x'; 5 << 20]);
-    let answer = http2::upload(world.gateway.address(), &request).await.expect("an answer");
-    assert_eq!((answer.status, answer.text().as_str()), (403, "no"));
+    let response = http2::upload(world.gateway.address(), &request).await.expect("an answer");
+    assert_eq!((response.status, response.text().as_str()), (403, "no"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_gateways_response_to_head_over_http2_has_a_length_and_no_body() {
     let world = tenant_world().await;
-    let answer = world.gateway.send_h2(&Request::new("HEAD", "/nowhere")).await;
-    assert_eq!((answer.status, answer.body.len()), (404, 0));
-    assert_eq!(answer.header("Content-Type"), Some("application/problem+json"));
-    assert!(answer.headers.has("Content-Length") && answer.headers.has("Date"), "{answer:?}");
+    let response = world.gateway.send_h2(&Request::new("HEAD", "/nowhere")).await;
+    assert_eq!((response.status, response.body.len()), (404, 0));
+    assert_eq!(response.header("Content-Type"), Some("application/problem+json"));
+    assert!(response.headers.has("Content-Length") && response.headers.has("Date"), "{response:?}");
 }

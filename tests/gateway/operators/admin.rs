@@ -93,9 +93,9 @@ async fn a_configured_token_is_required_for_all_but_health_checks() {
                 Some(value) => Request::get(path).header("Authorization", value),
                 None => Request::get(path),
             };
-            let answer = connection.exchange(&request).await;
-            assert_eq!(answer.status, 401, "{path} {shown:?}");
-            assert_eq!(answer.header("www-authenticate"), Some("Bearer"));
+            let response = connection.exchange(&request).await;
+            assert_eq!(response.status, 401, "{path} {shown:?}");
+            assert_eq!(response.header("www-authenticate"), Some("Bearer"));
         }
     }
     // Health checks need no token.
@@ -162,11 +162,11 @@ async fn all_files_of_the_console_are_served_without_a_token() {
     let mut wanted = vec![String::new()];
     let mut seen = Vec::new();
     while let Some(file) = wanted.pop() {
-        let answer = gateway.ask(&format!("/{file}")).await;
-        assert_eq!(answer.status, 200, "{file}");
-        let policy = answer.header("content-security-policy").expect("a policy");
+        let response = gateway.ask(&format!("/{file}")).await;
+        assert_eq!(response.status, 200, "{file}");
+        let policy = response.header("content-security-policy").expect("a policy");
         assert!(policy.starts_with("default-src 'none'; script-src 'self'"), "{file}: {policy}");
-        let text = answer.text();
+        let text = response.text();
         for start in ["href=\"", "src=\"", "from \"./"] {
             let names = text.split(start).skip(1).filter_map(|rest| rest.split('"').next());
             let files =

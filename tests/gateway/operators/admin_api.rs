@@ -8,7 +8,7 @@ use oncegate_test_support::policy::OPERATION;
 use oncegate_test_support::upstream::End;
 use oncegate_test_support::world::{KEY, payment};
 use oncegate_test_support::{
-    Answer, Gateway, Policy, Reply, Request, Route, Store, StoreKind, Upstream, case,
+    Gateway, Policy, Reply, Request, Response, Route, Store, StoreKind, Upstream, case,
 };
 use serde_json::{Value, json};
 
@@ -22,8 +22,8 @@ struct Document {
 
 impl Document {
     async fn of(gateway: &Gateway) -> Self {
-        let answer = gateway.ask("/openapi.json").await;
-        let whole = serde_json::from_slice(&answer.body).expect("JSON");
+        let response = gateway.ask("/openapi.json").await;
+        let whole = serde_json::from_slice(&response.body).expect("JSON");
         Self { whole, tried: BTreeSet::new() }
     }
 
@@ -100,16 +100,17 @@ impl Document {
 
     /// Validates a response, and notes that it was seen.
     #[track_caller]
-    fn fits(&mut self, path: &str, method: &str, answer: &Answer) -> Value {
-        let status = answer.status.to_string();
+    fn fits(&mut self, path: &str, method: &str, response: &Response) -> Value {
+        let status = response.status.to_string();
         let content = &self.whole["paths"][path][method]["responses"][&status]["content"];
         let (media, described) = content
             .as_object()
             .and_then(|content| content.iter().next())
-            .unwrap_or_else(|| panic!("{method} {path} is not said to answer {answer:?}"));
-        let sent = answer.header("Content-Type").unwrap_or_default();
+            .unwrap_or_else(|| panic!("{method} {path} is not said to answer {response:?}"));
+        let sent = response.header("Content-Type").unwrap_or_default();
         assert!(sent.starts_with(media.as_str()), "{method} {path}: {sent}");
-        let value = serde_json::from_slice(&answer.body).unwrap_or_else(|_| json!(answer.text()));
+        let value =
+            serde_json::from_slice(&response.body).unwrap_or_else(|_| json!(response.text()));
         if let Err(why) = self.is_valid(&described["schema"], &value) {
             panic!("{method} {path} {status}: {why}\n{value:#}");
         }
@@ -143,7 +144,7 @@ fn policy(upstream: &Upstream) -> Policy {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_answer_has_the_shape_that_the_document_gives() {
+async fn every_response_has_the_shape_that_the_document_gives() {
     let upstream = Upstream::start().await;
     let store = Store::start(StoreKind::Embedded);
     let gateway = Gateway::start(&store, policy(&upstream)).await;
@@ -210,8 +211,8 @@ async fn every_answer_has_the_shape_that_the_document_gives() {
     ] {
         let identity = identity.as_str().expect("an identity");
         document.fits("/keys/{identity}", "get", &gateway.ask(&format!("/keys/{identity}")).await);
-        let answer = post(&format!("/keys/{identity}/{what}"), body).await;
-        document.fits(&format!("/keys/{{identity}}/{what}"), "post", &answer);
+        let response = post(&format!("/keys/{identity}/{what}"), body).await;
+        document.fits(&format!("/keys/{{identity}}/{what}"), "post", &response);
     }
     let wrong_fence = json!({ "by": "ana", "fence": 1 });
     let half = post("/keys/find", &find("half")).await;
@@ -237,8 +238,8 @@ async fn every_answer_has_the_shape_that_the_document_gives() {
     document.fits("/reload", "post", &post("/reload", &by).await);
     document.fits("/status", "get", &gateway.ask("/status").await);
     for name in ["monday", "monday", ".."] {
-        let answer = post(&format!("/store/backup?name={name}"), &json!({})).await;
-        document.fits("/store/backup", "post", &answer);
+        let response = post(&format!("/store/backup?name={name}"), &json!({})).await;
+        document.fits("/store/backup", "post", &response);
     }
 
     // No request arrives during this second.
@@ -256,7 +257,7 @@ async fn every_answer_has_the_shape_that_the_document_gives() {
     waiting.send(&Request::get("/drained")).await.expect("sent");
     document.fits("/drain", "post", &post("/drain", &by).await);
     gate.open();
-    document.fits("/drained", "get", &waiting.answer("GET").await.expect("an answer"));
+    document.fits("/drained", "get", &waiting.response("GET").await.expect("an answer"));
 
     // A healthy gateway with policy files does not give these responses.
     let unhealthy = |status: &str| matches!(status, "503" | "507");
@@ -312,8 +313,8 @@ async fn response_schemas_are_open_but_undocumented_members_fail_these_tests() {
     let gateway = Gateway::start(&store, policy(&upstream)).await;
     let document = Document::of(&gateway).await;
     for (path, method, status) in document.all() {
-        let answer = &document.whole["paths"][&path][&method]["responses"][&status];
-        assert!(!document.is_closed(answer), "{method} {path} {status}");
+        let response = &document.whole["paths"][&path][&method]["responses"][&status];
+        assert!(!document.is_closed(response), "{method} {path} {status}");
     }
     let schema = json!({ "$ref": "#/components/schemas/Status" });
     let mut status = gateway.status().await;

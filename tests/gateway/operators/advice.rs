@@ -67,7 +67,7 @@ async fn assert_repaired(world: &World, write: impl Fn(usize) -> Request) {
     let before = world.upstream.runs();
     for number in [100, 101] {
         let statuses = [world.send(write(number)).await, world.send(write(number)).await]
-            .map(|answer| answer.headers.one("idempotency-status").map(str::to_owned));
+            .map(|response| response.headers.one("idempotency-status").map(str::to_owned));
         assert_eq!(statuses, ["fresh", "replayed"].map(|it| Some(it.to_owned())));
     }
     assert_eq!(world.upstream.runs(), before + 2);

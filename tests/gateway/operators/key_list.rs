@@ -59,8 +59,8 @@ case!(on all,
 async fn count_listed_keys(gateway: &Gateway, limit: usize) -> usize {
     let (mut found, mut from) = (BTreeSet::new(), String::new());
     loop {
-        let answer = gateway.ask(&format!("/keys?state=all&limit={limit}{from}")).await;
-        let page: Value = serde_json::from_slice(&answer.body).expect("JSON");
+        let response = gateway.ask(&format!("/keys?state=all&limit={limit}{from}")).await;
+        let page: Value = serde_json::from_slice(&response.body).expect("JSON");
         let keys = page["keys"].as_array().expect("a list");
         assert!(keys.len() <= limit, "{} of {limit}", keys.len());
         found.extend(keys.iter().map(|key| key["identity"].to_string()));

@@ -16,8 +16,8 @@ fn policy(upstream: &Upstream, receipts: &str) -> Policy {
 }
 
 async fn levels(gateway: &Gateway, path: &str) -> Value {
-    let answer: Value = serde_json::from_slice(&gateway.ask(path).await.body).expect("JSON");
-    answer["routes"]
+    let response: Value = serde_json::from_slice(&gateway.ask(path).await.body).expect("JSON");
+    response["routes"]
         .as_array()
         .expect("routes")
         .iter()
@@ -79,8 +79,8 @@ case!(on shared because "it needs two gateways",
         });
         for key in ["b", "c"] {
             let order = Request::post("/orders").key(key).json("{}");
-            let answer = second.send(order.clone()).await;
-            second.send(order).await.is_replay_of(answer.is_fresh(201));
+            let response = second.send(order.clone()).await;
+            second.send(order).await.is_replay_of(response.is_fresh(201));
         }
         assert_eq!(second.status().await["route_warnings"], json!([]));
         assert_eq!(levels(&second, "/status").await[1], "exactly-once");

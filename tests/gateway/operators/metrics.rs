@@ -56,9 +56,9 @@ case!(on redis because "it writes earlier hours with commands of Redis",
         let gateway = Gateway::start(&store, Policy::payments(&upstream)).await;
         large::fill_ledger(&store, HOURS, OPERATIONS);
         let ask = async |by: &str| {
-            let answer = gateway.ask(&format!("/ledger?hours={}{by}", HOURS + 1)).await;
-            let ledger: Value = serde_json::from_slice(&answer.body).expect("JSON");
-            (answer.body.len(), ledger["hours"].as_array().expect("a list").clone())
+            let response = gateway.ask(&format!("/ledger?hours={}{by}", HOURS + 1)).await;
+            let ledger: Value = serde_json::from_slice(&response.body).expect("JSON");
+            (response.body.len(), ledger["hours"].as_array().expect("a list").clone())
         };
         let executions = |entries: &[Value]| {
             let operations = entries.iter().flat_map(|entry| entry["operations"].as_array()).flatten();

@@ -124,8 +124,8 @@ async fn an_error_with_status_200_is_no_evidence() {
         assert_eq!(route_warnings(&world.gateway).await, [""; 0], "{error}");
     }
     world.upstream.always(|_| Reply::status(200).json(r#"{"data":{"pay":1}}"#));
-    let answer = world.send(mutation).await;
-    assert_eq!(answer.headers.one("content-length"), Some("18"));
+    let response = world.send(mutation).await;
+    assert_eq!(response.headers.one("content-length"), Some("18"));
     assert_eq!(route_warnings(&world.gateway).await, ["graphql unused-key-unread-header"]);
 }
 

@@ -97,7 +97,7 @@ async fn record_says_how_many_bodies_it_has_replaced_as_a_whole() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_answer_to_a_probe_is_recorded_with_the_retry() {
+async fn the_response_to_a_probe_is_recorded_with_the_retry() {
     let (upstream, store) = (Upstream::start().await, Store::start(StoreKind::Embedded));
     upstream.always(|run| match run.method == "POST" {
         true => Reply::nothing(End::Reset),

@@ -71,7 +71,7 @@ fn the_first_mistakes_of_authors_are_named() {
 }
 
 #[test]
-fn run_tries_settle_and_probing_with_recorded_answers() {
+fn run_tries_settle_and_probing_with_recorded_responses() {
     let workspace = Workspace::new();
     guests::write(workspace.path(), "state.wasm", guests::payment_state());
     let request = json!({
@@ -95,7 +95,7 @@ fn run_tries_settle_and_probing_with_recorded_answers() {
 
 /// `make test-languages` compares the templates with the same file.
 #[test]
-fn the_rust_example_gives_the_results_expected_of_the_answers_templates() {
+fn the_rust_example_gives_the_results_expected_of_the_responses_templates() {
     let workspace = Workspace::new();
     guests::write(workspace.path(), "state.wasm", guests::payment_state());
     let plugins = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../plugins");

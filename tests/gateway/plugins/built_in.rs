@@ -1,7 +1,9 @@
 //! The plugins `composite`, `graphql`, `json-fields`, `jwt-subject` and `webhook-id`. `cases`
 //! covers `header-key` and `fingerprint`.
 
-use oncegate_test_support::{Answer, Gateway, Policy, Request, Route, Store, StoreKind, Upstream};
+use oncegate_test_support::{
+    Gateway, Policy, Request, Response, Route, Store, StoreKind, Upstream,
+};
 
 struct PluginRoute {
     upstream: Upstream,
@@ -22,7 +24,7 @@ impl PluginRoute {
         Self { upstream, gateway, _store: store }
     }
 
-    async fn send(&self, path: &str, headers: &[(&str, &str)], body: &str) -> Answer {
+    async fn send(&self, path: &str, headers: &[(&str, &str)], body: &str) -> Response {
         let mut request = Request::post(path);
         for (name, value) in headers {
             request = request.header(name, value);

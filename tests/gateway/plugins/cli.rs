@@ -240,7 +240,7 @@ fn run_shows_what_is_decided_and_what_a_key_is_made_from() {
 }
 
 #[test]
-fn run_shows_what_a_protocol_plugin_makes_of_answers_and_refusals() {
+fn run_shows_what_a_protocol_plugin_makes_of_responses_and_refusals() {
     use serde_json::json;
     let directory = tempfile::tempdir().expect("a directory");
     let component = file(&directory, "rpc.wasm", guests::hostile_protocol());
@@ -360,7 +360,7 @@ fn new_writes_the_whole_template_of_every_language() {
 }
 
 #[test]
-fn new_writes_the_answers_templates() {
+fn new_writes_the_responses_templates() {
     for (language, folder) in [("go", "go-answers"), ("c", "c-answers")] {
         assert_template_written(&["--lang", language, "--answers"], ["answers", folder], folder);
     }
@@ -374,8 +374,8 @@ fn bindings_written_by_hand_have_every_function() {
     let text = |path: &str| std::fs::read_to_string(repository().join(path)).expect(path);
     let interface = text("plugins/wit/plugin.wit");
     let (interfaces, _) = interface.split_once("\ninterface types").expect("the types");
-    let of_answers = interfaces.split("\ninterface ").filter(|one| one.starts_with("answer"));
-    let interfaces = of_answers.fold(interfaces.to_owned(), |rest, one| rest.replace(one, ""));
+    let of_responses = interfaces.split("\ninterface ").filter(|one| one.starts_with("answer"));
+    let interfaces = of_responses.fold(interfaces.to_owned(), |rest, one| rest.replace(one, ""));
     let names =
         interfaces.lines().filter_map(|line| line.split_once(": func(")).map(|it| it.0.trim());
     let camel = |name: &str| {

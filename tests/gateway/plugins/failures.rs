@@ -95,8 +95,8 @@ async fn on_plugin_error_also_applies_to_an_invalid_key() {
         let route = guarded("own").set("key", "[\"own\", \"body\"]");
         let route = route.set("on_plugin_error", &format!("{how:?}"));
         let policy = policy(&upstream, &directory).fingerprint("body", &["body"]).route(route);
-        let answer = Gateway::start(&store, policy).await.send(pays(1, "k".repeat(256))).await;
-        assert_eq!((answer.status, answer.outcome()), (201, Some(outcome)), "{answer:?}");
+        let response = Gateway::start(&store, policy).await.send(pays(1, "k".repeat(256))).await;
+        assert_eq!((response.status, response.outcome()), (201, Some(outcome)), "{response:?}");
     }
 }
 

@@ -45,7 +45,7 @@ async fn what_a_plugin_prints_is_not_logged_by_default() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_trap_has_its_reason_in_the_log_and_not_in_the_answer() {
+async fn a_trap_has_its_reason_in_the_log_and_not_in_the_response() {
     let (gateway, upstream, _store, _workspace) = start_with_plugin("last-words").await;
     let refused = gateway.send(triggering()).await;
     refused.has_code(500, "plugin-failed");

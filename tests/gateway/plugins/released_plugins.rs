@@ -14,9 +14,9 @@ const CONFIG: &str = r#"{"header":"X-Order-Number","log_secret":"orders"}"#;
 const COMPARED: [&str; 8] =
     ["decision", "key", "scope", "fingerprint", "retention", "attributes", "status", "code"];
 
-fn answers(text: &str) -> Vec<[Value; COMPARED.len()]> {
+fn responses(text: &str) -> Vec<[Value; COMPARED.len()]> {
     let parsed = text.lines().map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
-    parsed.map(|answer| COMPARED.map(|name| answer[name].clone())).collect()
+    parsed.map(|response| COMPARED.map(|name| response[name].clone())).collect()
 }
 
 /// The components of a release that were built from templates.
@@ -42,6 +42,6 @@ fn a_plugin_of_a_released_template_gives_the_keys_it_gave() {
             .arg(&component)
             .arg(version.join("order-key.requests.jsonl")));
         assert_eq!(output.code, Some(0), "{}: {output:?}", component.display());
-        assert_eq!(answers(&output.out), answers(&expected), "{}", component.display());
+        assert_eq!(responses(&output.out), responses(&expected), "{}", component.display());
     }
 }

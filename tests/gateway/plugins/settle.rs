@@ -6,7 +6,7 @@ use oncegate_test_support::policy::{OPERATION, PAYMENTS};
 use oncegate_test_support::upstream::End;
 use oncegate_test_support::world::{KEY, payment};
 use oncegate_test_support::{
-    Answer, Gateway, Policy, Reply, Route, Store, StoreKind, Upstream, case, guests,
+    Gateway, Policy, Reply, Response, Route, Store, StoreKind, Upstream, case, guests,
 };
 use tempfile::TempDir;
 
@@ -41,7 +41,7 @@ impl Plugin {
 
 case!(on all,
     /// "busy" in the body releases the key, and "pending" is stored for a minute.
-    async fn a_plugin_says_what_an_answer_means(store) {
+    async fn a_plugin_says_what_a_response_means(store) {
         let (upstream, store) = (Upstream::start().await, Store::start(store));
         let plugin = Plugin::payment_state("{ plugin = \"besides\" }");
         let (gateway, _directory) = start_with_plugin(&store, &upstream, "settle", plugin).await;
@@ -53,8 +53,8 @@ case!(on all,
         let pending = gateway.send(payment(KEY)).await;
         pending.is_fresh(202);
         gateway.send(payment(KEY)).await.is_replay_of(&pending);
-        let lasts = |answer: &Answer| {
-            let ends = answer.header("idempotency-expires").expect("an end");
+        let lasts = |response: &Response| {
+            let ends = response.header("idempotency-expires").expect("an end");
             let ends = httpdate::parse_http_date(ends).expect("a date");
             ends.duration_since(SystemTime::now()).map_or(0, |left| left.as_secs())
         };
@@ -135,7 +135,7 @@ fn large(json: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_plugin_says_what_a_large_answer_means() {
+async fn a_plugin_says_what_a_large_response_means() {
     let (upstream, store) = (Upstream::start().await, Store::start(StoreKind::Embedded));
     let plugin = Plugin::payment_state("{ plugin = \"besides\" }");
     let (gateway, _directory) = start_with_plugin(&store, &upstream, "settle", plugin).await;

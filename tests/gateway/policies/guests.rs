@@ -6,7 +6,7 @@ use oncegate_test_support::gateway::replace_file;
 use oncegate_test_support::issuer::Provider;
 use oncegate_test_support::operator::{command, keys};
 use oncegate_test_support::receipts::{Shop, introduce};
-use oncegate_test_support::{Answer, Gateway, Reply, Request, Upstream};
+use oncegate_test_support::{Gateway, Reply, Request, Response, Upstream};
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -47,7 +47,7 @@ impl Storefront {
         request.header("Authorization", token).header("Cookie", format!("cart={guest}"))
     }
 
-    async fn send(&self, guest: &str, request: Request) -> Answer {
+    async fn send(&self, guest: &str, request: Request) -> Response {
         self.gateway.send(self.for_guest(guest, request)).await
     }
 

@@ -144,8 +144,11 @@ async fn the_printed_curl_command_is_fresh_and_then_replayed() {
         let gateway = start(directory.path()).await;
         let curl = curl.replace("http://127.0.0.1:8080", &gateway.url());
         for outcome in ["fresh", "replayed"] {
-            let answer = run(Command::new("sh").args(["-c", &curl])).out;
-            assert!(answer.contains(&format!("idempotency-status: {outcome}")), "{curl}\n{answer}");
+            let response = run(Command::new("sh").args(["-c", &curl])).out;
+            assert!(
+                response.contains(&format!("idempotency-status: {outcome}")),
+                "{curl}\n{response}"
+            );
         }
         assert_eq!(upstream.runs(), 1);
     }
@@ -302,15 +305,15 @@ fn a_file_is_replaced_only_on_request_and_one_with_a_key_is_private() {
 }
 
 #[test]
-fn on_a_terminal_init_asks_until_each_answer_is_valid() {
+fn on_a_terminal_init_asks_until_each_response_is_valid() {
     let directory = tempfile::tempdir().expect("a directory");
     let file = directory.path().join("oncegate.toml");
     fs::write(&file, "mine").expect("written");
     // `script` gives the command a terminal, and types its own standard input.
-    let type_in = |answers: &str| {
+    let type_in = |responses: &str| {
         let shell = r#"printf %s "$ANSWERS" | script -qec '"$ONCEGATE" init' /dev/null"#;
         let mut command = Command::new("sh");
-        command.args(["-c", shell]).env("ANSWERS", answers).env("ONCEGATE", binary());
+        command.args(["-c", shell]).env("ANSWERS", responses).env("ONCEGATE", binary());
         run(command.env("SHELL", "/bin/sh").current_dir(directory.path()))
     };
     assert_eq!(type_in("\n").code, Some(2));

@@ -111,7 +111,7 @@ async fn a_start_counts_with_the_longer_retention_of_an_earlier_policy() {
     serve(&store, policy("old", "\"30d\"")).await;
     serve(&store, policy("old", "\"1d\"")).await;
     let edited = with_overlaps(&Launch::new(&store, policy("new", "\"1d\"")).document());
-    // An unknown outcome is kept for at most 90 days, and then its answer for 30. Seven days are for the roll-out.
+    // An unknown outcome is kept for at most 90 days, and then its response for 30. Seven days are for the roll-out.
     assert_eq!(days_until(time_after("until =", &edited)), 127);
 }
 
@@ -165,21 +165,21 @@ async fn an_old_fingerprint_is_kept_while_an_unknown_record_can_have_it() {
     let (upstream, store) = (Upstream::start().await, Store::redis());
     let policy = |route: Route| Policy::with(&upstream).route(route);
     let first = Gateway::start(&store, policy(route("pay"))).await;
-    let answer = first.send(payment(KEY)).await;
+    let response = first.send(payment(KEY)).await;
 
     let json = || route("pay").set("fingerprint", "{ mode = \"json\" }");
     let until = utc(SystemTime::now() - DAY * 3);
     let overlap = format!("{{ until = {until:?}, fingerprint = {{ mode = \"raw\" }} }}");
     let launch = Launch::new(&store, policy(json().set("overlap", &overlap)));
     let gateway = launch.argument("--forget-earlier-keys").start().await;
-    gateway.send(payment(KEY)).await.is_replay_of(answer.is_fresh(201));
+    gateway.send(payment(KEY)).await.is_replay_of(response.is_fresh(201));
     assert!(!gateway.log().contains("and can be removed"), "{}", gateway.log());
 
     let reason = "the old fingerprint can live until";
     gateway.reload_refused(policy(json()), reason).await;
     assert_eq!(days_until(time_after(reason, &last_reload(&gateway, "error").await)), 15);
     gateway.reload_as_advised(policy(json())).await;
-    gateway.send(payment(KEY)).await.is_replay_of(&answer);
+    gateway.send(payment(KEY)).await.is_replay_of(&response);
 }
 
 #[test]

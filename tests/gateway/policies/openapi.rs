@@ -108,8 +108,8 @@ async fn the_published_document_says_what_the_gateway_does() {
     let gateway = Gateway::start(&store, policy).await;
     let keyed = |body: &str| Request::post("/v1/payments").header("X-Request-Key", "a").json(body);
     for request in [keyed("1"), keyed("1"), keyed("2"), Request::post("/v1/payments")] {
-        let answer = gateway.send(request).await;
-        let described = resolve(&post["responses"][answer.status.to_string()]);
+        let response = gateway.send(request).await;
+        let described = resolve(&post["responses"][response.status.to_string()]);
         for name in [
             "Idempotency-Status",
             "Idempotency-Retry",
@@ -117,12 +117,12 @@ async fn the_published_document_says_what_the_gateway_does() {
             "Stripe-Should-Retry",
         ] {
             assert!(
-                !answer.headers.has(name) || described["headers"][name].is_object(),
-                "{name}: {answer:?}"
+                !response.headers.has(name) || described["headers"][name].is_object(),
+                "{name}: {response:?}"
             );
         }
-        if answer.status >= 400 {
-            let body: Value = serde_json::from_slice(&answer.body).expect("JSON");
+        if response.status >= 400 {
+            let body: Value = serde_json::from_slice(&response.body).expect("JSON");
             let code = body["error"]["code"].as_str().expect("a code");
             assert!(
                 described["description"].as_str().is_some_and(|text| text.contains(code)),

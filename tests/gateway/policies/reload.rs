@@ -13,7 +13,7 @@ use oncegate_test_support::policy::{OPERATION, PAYMENTS};
 use oncegate_test_support::wait::until;
 use oncegate_test_support::world::{BODY, KEY, payment};
 use oncegate_test_support::{
-    Answer, Connection, Gateway, Policy, Request, Route, Store, StoreKind, Upstream, case, guests,
+    Connection, Gateway, Policy, Request, Response, Route, Store, StoreKind, Upstream, case, guests,
 };
 
 const CLIENTS: usize = 8;
@@ -185,7 +185,7 @@ async fn a_plugin_replaced_again_and_again_leaks_no_memory() {
     let first = gateway.send(payment(KEY)).await;
     first.is_fresh(201);
     // Only replays, because the store may grow with every key.
-    let repeat = |stop: Arc<AtomicBool>, address, first: Answer| async move {
+    let repeat = |stop: Arc<AtomicBool>, address, first: Response| async move {
         let mut requests = 0;
         while !stop.load(Ordering::Relaxed) {
             // The gateway closes a connection after a thousand requests.

@@ -37,9 +37,9 @@ case!(on all,
     async fn repeats_run_again_and_are_counted(store) {
         let world = World::start(store, shadow_policy).await;
         for run in 1..=3 {
-            let answer = world.pay(KEY).await;
-            assert_eq!((answer.status, answer.text()), (201, format!("{{\"run\":{run}}}")));
-            assert!(!answer.headers.has("Idempotency-Status"), "{answer:?}");
+            let response = world.pay(KEY).await;
+            assert_eq!((response.status, response.text()), (201, format!("{{\"run\":{run}}}")));
+            assert!(!response.headers.has("Idempotency-Status"), "{response:?}");
             until_recorded(&world.gateway, 1).await;
         }
         assert_eq!(world.upstream.runs(), 3);
@@ -128,7 +128,7 @@ async fn a_response_is_streamed() {
     world.upstream.next(Reply::status(200).chunked().body("first").then_after(&gate, "second"));
     let mut client = world.gateway.connect().await;
     client.send(&payment(KEY)).await.expect("sent");
-    let head = client.answer_head("POST").await.expect("the head does not wait for the rest");
+    let head = client.response_head("POST").await.expect("the head does not wait for the rest");
     assert_eq!(head.status, 200);
     gate.open();
     until_counted(&world.gateway, "shadow-fresh", 1).await;
@@ -142,7 +142,7 @@ async fn a_truncated_response_reaches_the_client_truncated() {
     world.upstream.next(whole.cut_after(cut, End::Close));
     let mut client = world.gateway.connect().await;
     client.send(&payment(KEY)).await.expect("sent");
-    client.answer("POST").await.expect_err("half an answer is no answer");
+    client.response("POST").await.expect_err("half an answer is no answer");
     world.upstream.next(Reply::nothing(End::Reset));
     assert_eq!(world.pay("\"other\"").await.status, 502);
     until_counted(&world.gateway, "shadow-unknown", 1).await;

@@ -89,8 +89,8 @@ async fn discovery_does_not_lead_to_plain_http_on_another_host() {
     let (provider, api) = (Provider::start().await, Upstream::start().await);
     provider.announce(&provider.keys.url().replace("127.0.0.1", "localhost"));
     let (gateway, _directory) = serve(&api.url(), &options(&provider, "json")).await;
-    let answer = gateway.send(order(&bearer(&provider, "ana", 600))).await;
-    answer.is_problem(503, "auth-unavailable", "same-key");
+    let response = gateway.send(order(&bearer(&provider, "ana", 600))).await;
+    response.is_problem(503, "auth-unavailable", "same-key");
     gateway.until_logged("not a host name with https://").await;
     assert_eq!((provider.keys.runs(), api.runs()), (0, 0));
 }
@@ -234,7 +234,7 @@ async fn a_visitor_with_cookies_can_sign_in_also_where_keys_are_derived() {
 
 /// `init` contacts nobody, and no gateway is started.
 #[test]
-fn init_fits_the_policy_to_the_answers_or_says_what_is_wrong() {
+fn init_fits_the_policy_to_the_responses_or_says_what_is_wrong() {
     let jwt = |issuer: &str| format!("json --caller jwt --audience a --issuer {issuer}");
     let beside =
         |options: &str| format!("{options} --audience a --issuer http://keycloak/realms/r");

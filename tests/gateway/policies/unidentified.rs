@@ -50,7 +50,7 @@ impl WithUserinfo {
         Self { me, api, gateway, directory }
     }
 
-    async fn send(&self, of_me: Reply, request: Request) -> oncegate_test_support::Answer {
+    async fn send(&self, of_me: Reply, request: Request) -> oncegate_test_support::Response {
         self.me.next(of_me);
         self.gateway.send(request).await
     }

@@ -88,7 +88,7 @@ fn the_demo_charges_once_replays_refuses_a_reused_key_joins_a_stream_and_answers
         .map(str::to_owned)
         .collect();
     assert_eq!(commands.len(), 5, "{printed}");
-    let answers: Vec<String> = commands
+    let responses: Vec<String> = commands
         .iter()
         .map(|command| {
             let output =
@@ -96,18 +96,18 @@ fn the_demo_charges_once_replays_refuses_a_reused_key_joins_a_stream_and_answers
             text(&output.stdout)
         })
         .collect();
-    for (answer, status, expected) in [
-        (&answers[0], "201", "idempotency-status: fresh"),
-        (&answers[1], "201", "idempotent-replayed: true"),
-        (&answers[2], "422", "urn:oncegate:problem:key-reused"),
-        (&answers[4], "201", r#""id":"order_2""#),
-        (&answers[4], "201", r#"{"orders_so_far":2,"requests_so_far":3}"#),
+    for (response, status, expected) in [
+        (&responses[0], "201", "idempotency-status: fresh"),
+        (&responses[1], "201", "idempotent-replayed: true"),
+        (&responses[2], "422", "urn:oncegate:problem:key-reused"),
+        (&responses[4], "201", r#""id":"order_2""#),
+        (&responses[4], "201", r#"{"orders_so_far":2,"requests_so_far":3}"#),
     ] {
-        assert!(answer.starts_with(&format!("HTTP/1.1 {status}")), "{answer}");
-        assert!(answer.contains(expected), "{answer}");
+        assert!(response.starts_with(&format!("HTTP/1.1 {status}")), "{response}");
+        assert!(response.contains(expected), "{response}");
     }
-    assert!(answers[1].contains(r#""charges_so_far":1"#), "{}", answers[1]);
-    let (cut, joined) = answers[3].split_once("HTTP/1.1 200").expect("the retry's answer");
+    assert!(responses[1].contains(r#""charges_so_far":1"#), "{}", responses[1]);
+    let (cut, joined) = responses[3].split_once("HTTP/1.1 200").expect("the retry's answer");
     let (head, stream) = joined.split_once("\r\n\r\n").expect("a head and a body");
     assert!(head.contains("idempotency-status: replayed"), "{head}");
     let event =

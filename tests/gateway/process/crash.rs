@@ -2,7 +2,7 @@
 
 use oncegate_test_support::wait::{patiently, until};
 use oncegate_test_support::world::payment;
-use oncegate_test_support::{Answer, Gate, Gateway, Policy, Reply, Store, Upstream, case};
+use oncegate_test_support::{Gate, Gateway, Policy, Reply, Response, Store, Upstream, case};
 
 /// Requests that are running when the gateway dies.
 const IN_FLIGHT: usize = 20;
@@ -36,9 +36,9 @@ case!(on all,
         let policy = Policy::payments_with(&upstream, "lease", "\"1s\"");
         let gateway = Gateway::start(&store, &policy).await;
 
-        let mut answers: Vec<Answer> = Vec::new();
+        let mut responses: Vec<Response> = Vec::new();
         for number in 0..FINISHED {
-            answers.push(gateway.send(payment(finished(number))).await);
+            responses.push(gateway.send(payment(finished(number))).await);
         }
         let gate = Gate::new();
         let held = gate.clone();
@@ -50,24 +50,24 @@ case!(on all,
         upstream.until_runs(FINISHED + IN_FLIGHT).await;
         gateway.kill();
         for client in &mut clients {
-            let answer = patiently("the connection to end", client.answer("POST")).await;
-            assert!(answer.is_err(), "an answer from a dead gateway: {answer:?}");
+            let response = patiently("the connection to end", client.response("POST")).await;
+            assert!(response.is_err(), "an answer from a dead gateway: {response:?}");
         }
         // The upstream responds, but the gateway is dead.
         gate.open();
 
         let gateway = Gateway::start(&store, &policy).await;
-        for (number, answer) in answers.iter().enumerate() {
-            gateway.send(payment(finished(number))).await.is_replay_of(answer.is_fresh(201));
+        for (number, response) in responses.iter().enumerate() {
+            gateway.send(payment(finished(number))).await.is_replay_of(response.is_fresh(201));
         }
         for number in 0..IN_FLIGHT {
             until("the lease of the dead gateway to end", async || {
-                let answer = gateway.send(payment(in_flight(number))).await;
-                if answer.outcome() == Some("in-progress") {
-                    answer.is_in_progress();
+                let response = gateway.send(payment(in_flight(number))).await;
+                if response.outcome() == Some("in-progress") {
+                    response.is_in_progress();
                     return None;
                 }
-                answer.is_unknown();
+                response.is_unknown();
                 Some(())
             })
             .await;

@@ -51,8 +51,8 @@ case!(on all,
         client.send(&payment(KEY)).await.expect("the request is sent");
         upstream.until_runs(1).await;
         gateway.ask_to_stop();
-        if let Ok(answer) = client.answer("POST").await {
-            answer.is_ambiguous_failure();
+        if let Ok(response) = client.response("POST").await {
+            response.is_ambiguous_failure();
         }
         gateway.exited().await;
 

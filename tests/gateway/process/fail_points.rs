@@ -10,7 +10,7 @@ use oncegate_test_support::policy::{OPERATION, PAYMENTS};
 use oncegate_test_support::wait::patiently;
 use oncegate_test_support::world::{payment, retry_until_finished};
 use oncegate_test_support::{
-    Answer, Connection, Gate, Gateway, Policy, Reply, Route, Store, Upstream,
+    Connection, Gate, Gateway, Policy, Reply, Response, Route, Store, Upstream,
 };
 
 use crate::common::{observed, runs_of};
@@ -77,8 +77,8 @@ impl Trial {
     /// Retries at another gateway until the key is no longer in progress, and checks the outcome.
     async fn afterwards(&self, key: &str, then: RetryResult, before: usize) {
         let other = self.gateway().await;
-        let answer = retry_until_finished(&other, key).await;
-        assert_outcome(&answer, then);
+        let response = retry_until_finished(&other, key).await;
+        assert_outcome(&response, then);
         let ran = self.upstream.runs();
         assert_eq!(ran, before + usize::from(then == Runs), "executions");
         assert!(ran <= 1, "{ran} executions");
@@ -91,13 +91,13 @@ impl Trial {
 }
 
 #[track_caller]
-fn assert_outcome(answer: &Answer, then: RetryResult) {
+fn assert_outcome(response: &Response, then: RetryResult) {
     let expected = match then {
         Runs => "fresh",
         Replays => "replayed",
         Unknown => "unknown",
     };
-    assert_eq!(answer.outcome(), Some(expected), "{answer:?}");
+    assert_eq!(response.outcome(), Some(expected), "{response:?}");
 }
 
 async fn send(gateway: &Gateway, key: &str) -> Connection {
@@ -107,8 +107,8 @@ async fn send(gateway: &Gateway, key: &str) -> Connection {
 }
 
 /// The response to the first attempt, if its gateway survived to send one.
-async fn answer(client: &mut Connection) -> Option<Answer> {
-    patiently("the first attempt to end", client.answer("POST")).await.ok()
+async fn response(client: &mut Connection) -> Option<Response> {
+    patiently("the first attempt to end", client.response("POST")).await.ok()
 }
 
 const KEY: &str = "\"k-1\"";
@@ -118,7 +118,7 @@ async fn killed(id: &str, at: &str, phases: Phases, then: RetryResult, execution
     let trial = Trial::new(phases).await;
     let mut gateway = trial.failing_with_short_lease(at, "kill").await;
     let mut client = send(&gateway, KEY).await;
-    assert!(answer(&mut client).await.is_none(), "a dead gateway answers nothing");
+    assert!(response(&mut client).await.is_none(), "a dead gateway answers nothing");
     gateway.exited().await;
     assert_eq!(trial.upstream.runs(), executions);
     trial.afterwards(KEY, then, executions).await;
@@ -136,7 +136,7 @@ async fn stopped(id: &str, at: &str, phases: Phases, meanwhile: RetryResult, the
     let answered = retry_until_finished(&other, KEY).await;
     assert_outcome(&answered, meanwhile);
     gateway.resume();
-    let late = answer(&mut client).await.expect("it lives");
+    let late = response(&mut client).await.expect("it lives");
     let outcome = late.outcome().unwrap_or("none").to_owned();
     assert!(then.contains(&outcome.as_str()), "{late:?}");
     let runs = trial.upstream.runs();
@@ -165,7 +165,7 @@ async fn terminated(id: &str, at: &str, phases: Phases) {
     let trial = Trial::new(phases).await;
     let mut gateway = trial.failing(at, "term", LONG_LEASE).await;
     let mut client = send(&gateway, KEY).await;
-    let first = answer(&mut client).await.expect("it is drained");
+    let first = response(&mut client).await.expect("it is drained");
     first.is_fresh(201);
     assert!(gateway.exited().await.success());
     assert_eq!(trial.upstream.runs(), 1);
@@ -178,7 +178,7 @@ async fn panicked(id: &str, at: &str, phases: Phases, then: RetryResult, executi
     let trial = Trial::new(phases).await;
     let gateway = trial.failing(at, "panic", LONG_LEASE).await;
     let mut client = send(&gateway, KEY).await;
-    let first = answer(&mut client).await.expect("the process lives");
+    let first = response(&mut client).await.expect("the process lives");
     first.is_problem(500, "internal", "same-key");
     gateway.send(payment("\"another\"")).await.is_fresh(201);
     let runs = trial.upstream.runs();
@@ -270,7 +270,7 @@ async fn fault_k11_killed_after_the_response_head() {
     trial.upstream.until_runs(1).await;
     gateway.kill();
     gate.open();
-    assert!(answer(&mut client).await.is_none());
+    assert!(response(&mut client).await.is_none());
     trial.afterwards(KEY, Unknown, 1).await;
     observed(
         "K11.kill",

@@ -8,7 +8,8 @@ use oncegate_test_support::gateway::Launch;
 use oncegate_test_support::wait::until;
 use oncegate_test_support::world::{KEY, payment};
 use oncegate_test_support::{
-    Answer, Connection, Gate, Gateway, Policy, Reply, Request, Store, StoreKind, Upstream, operator,
+    Connection, Gate, Gateway, Policy, Reply, Request, Response, Store, StoreKind, Upstream,
+    operator,
 };
 use tempfile::TempDir;
 
@@ -37,7 +38,7 @@ fn free_address() -> SocketAddr {
     TcpListener::bind("127.0.0.1:0").and_then(|socket| socket.local_addr()).expect("a port")
 }
 
-async fn ask(admin: SocketAddr, path: &str) -> Answer {
+async fn ask(admin: SocketAddr, path: &str) -> Response {
     Connection::to(admin).await.exchange(&Request::get(path)).await
 }
 
@@ -49,8 +50,8 @@ async fn a_starting_gateway_is_alive_and_not_ready() {
         Hold::start(Launch::new(&store, Policy::payments(&upstream)), admin).await;
     assert_eq!(ask(admin, "/healthz").await.status, 200);
     for path in ["/readyz", "/readyz/local", "/status"] {
-        let answer = ask(admin, path).await;
-        assert!(answer.status == 503 && answer.text().contains("starting"), "{answer:?}");
+        let response = ask(admin, path).await;
+        assert!(response.status == 503 && response.text().contains("starting"), "{response:?}");
     }
     let mut kept = Connection::to(admin).await;
     let _reader = hold.release();

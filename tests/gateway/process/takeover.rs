@@ -35,7 +35,7 @@ async fn the_latest_gateway_answers_clients_and_operators() {
     let mut prometheus = Connection::to(old.admin_address()).await;
     let metrics = Request::get("/metrics");
     let is_last =
-        |answer: &oncegate_test_support::Answer| answer.header("Connection") == Some("close");
+        |response: &oncegate_test_support::Response| response.header("Connection") == Some("close");
     assert!(!is_last(&prometheus.exchange(&metrics).await));
     let gate = Gate::new();
     upstream.next(Reply::counted(1).held_by(&gate));

@@ -32,14 +32,14 @@ async fn an_http_1_0_upstream_does_not_close_the_clients_connection() {
     let world = World::start(StoreKind::Embedded, all_methods_open).await;
     let open = Gate::new();
     open.open();
-    let answers = [
+    let responses = [
         Reply::raw("HTTP/1.0 200 OK\r\nContent-Length: 2\r\n\r\n{}"),
         Reply::raw("HTTP/1.0 200 OK\r\n\r\n{}"),
         Reply::raw("HTT").then_after(&open, "P/1.0 200 OK\r\nContent-Length: 2\r\n\r\n{}"),
     ];
-    for (number, answer) in answers.into_iter().enumerate() {
-        world.upstream.next(answer.clone());
-        world.upstream.next(answer);
+    for (number, response) in responses.into_iter().enumerate() {
+        world.upstream.next(response.clone());
+        world.upstream.next(response);
         let key = format!("\"{number}\"");
         let requests = [Request::get(OPEN), payment(&key), payment(&key)];
         for head in heads(&world.gateway, &requests).await {
@@ -75,8 +75,8 @@ async fn an_empty_request_keeps_its_length() {
         let mut client = world.gateway.connect().await;
         let request = format!("{method} {OPEN} HTTP/1.1\r\nHost: api.example\r\n{line}\r\n");
         client.send_bytes(request.as_bytes()).await.expect("written");
-        let answer = patiently("an answer", client.answer(method)).await.expect("an answer");
-        assert_eq!((answer.status, length().as_deref()), (201, expected), "{method} {line:?}");
+        let response = patiently("an answer", client.response(method)).await.expect("an answer");
+        assert_eq!((response.status, length().as_deref()), (201, expected), "{method} {line:?}");
     }
     world.gateway.send_h2(&Request::post(OPEN)).await;
     assert_eq!(length().as_deref(), Some("0"), "over HTTP/2");
@@ -86,11 +86,11 @@ async fn an_empty_request_keeps_its_length() {
 
 /// The header that stores the reason phrase does not reach the client.
 #[tokio::test]
-async fn a_replay_has_the_reason_phrase_of_the_first_answer() {
+async fn a_replay_has_the_reason_phrase_of_the_first_response() {
     let world = World::start(StoreKind::Embedded, all_methods_open).await;
     for (reason, key) in [("Paid in full", "\"own\""), ("", "\"none\""), ("Created", "\"usual\"")] {
-        let answer = format!("HTTP/1.1 201 {reason}\r\nContent-Length: 2\r\n\r\n{{}}");
-        world.upstream.next(Reply::raw(answer));
+        let response = format!("HTTP/1.1 201 {reason}\r\nContent-Length: 2\r\n\r\n{{}}");
+        world.upstream.next(Reply::raw(response));
         for head in heads(&world.gateway, &[payment(key), payment(key)]).await {
             assert_eq!(head.start, format!("HTTP/1.1 201 {reason}"));
             assert!(!head.headers.has("Idempotency-Reason"), "{head:?}");

@@ -36,7 +36,7 @@ async fn head(client: &mut Wire) -> Head {
 }
 
 /// Reads the body that belongs to this head. Returns the status line and the body.
-async fn answer(client: &mut Wire, head: &Head) -> (String, Vec<u8>) {
+async fn response(client: &mut Wire, head: &Head) -> (String, Vec<u8>) {
     let framing = head.framing().expect("one framing");
     let (body, _) = patiently("a body", client.body(framing, |_| ())).await.expect("a body");
     (head.start.clone(), body)
@@ -61,7 +61,10 @@ async fn early_hints_arrive_before_the_final_response_is_ready() {
     assert_eq!(hint.headers.0, lines.map(|(name, value)| (name.to_owned(), value.into())));
     gate.open();
     let last = head(&mut client).await;
-    assert_eq!(answer(&mut client, &last).await, ("HTTP/1.1 200 OK".to_owned(), b"done".to_vec()));
+    assert_eq!(
+        response(&mut client, &last).await,
+        ("HTTP/1.1 200 OK".to_owned(), b"done".to_vec())
+    );
 }
 
 /// Their number and their size are limited. A 100 from the upstream is not forwarded.
@@ -78,9 +81,9 @@ async fn informational_responses_pass_in_order_up_to_the_limits() {
         + &interim(199, 1);
     world.upstream.next(Reply::raw(first + &interim(103, 1).repeat(7) + DONE));
     let mut client = world.gateway.connect().await;
-    let answer = client.exchange(&Request::get(OPEN)).await;
-    assert_eq!((answer.status, answer.text().as_str()), (200, "done"));
-    assert_eq!(answer.informational, [102, 103, 199, 103, 103, 103, 103, 103]);
+    let response = client.exchange(&Request::get(OPEN)).await;
+    assert_eq!((response.status, response.text().as_str()), (200, "done"));
+    assert_eq!(response.informational, [102, 103, 199, 103, 103, 103, 103, 103]);
     assert_eq!(client.exchange(&Request::get(OPEN)).await.status, 201, "the next on it is whole");
 }
 
@@ -92,8 +95,8 @@ async fn after_a_hint_an_upstream_may_still_fail() {
     {
         world.upstream.next(Reply::raw(bytes));
         let mut client = world.gateway.connect().await;
-        let answer = client.exchange(&Request::get(OPEN)).await;
-        assert_eq!((answer.status, answer.informational), (502, informational));
+        let response = client.exchange(&Request::get(OPEN)).await;
+        assert_eq!((response.status, response.informational), (502, informational));
         assert_eq!(client.exchange(&Request::get(OPEN)).await.status, 201);
     }
 }
@@ -113,9 +116,9 @@ async fn an_http2_client_gets_informational_responses_up_to_the_limit() {
     for (hints, forwarded) in [(1, 1), (9, 8)] {
         world.upstream.next(Reply::raw(HINT.repeat(hints) + DONE));
         let request = Request::post(OPEN).body(BODY);
-        let answer = http2::upload(world.gateway.address(), &request).await.expect("an answer");
-        assert_eq!((answer.status, answer.text().as_str()), (200, "done"));
-        assert_eq!(answer.informational, vec![103; forwarded]);
+        let response = http2::upload(world.gateway.address(), &request).await.expect("an answer");
+        assert_eq!((response.status, response.text().as_str()), (200, "done"));
+        assert_eq!(response.informational, vec![103; forwarded]);
     }
 }
 
@@ -136,7 +139,7 @@ async fn pipelined_requests_each_get_their_own_hints() {
         let hint = head(&mut client).await;
         assert_eq!(hint.headers.one("X-Run"), Some(run.to_string().as_str()), "{hint:?}");
         let last = head(&mut client).await;
-        let (status, body) = answer(&mut client, &last).await;
+        let (status, body) = response(&mut client, &last).await;
         assert_eq!((status.as_str(), body.len()), ("HTTP/1.1 200 OK", LARGE));
         assert!(body.iter().all(|byte| *byte == b'0' + run), "another answer's bytes in {run}");
     }
@@ -168,7 +171,10 @@ async fn early_hints_pass_beside_the_gateways_100_continue() {
     assert_eq!(uploaded, BODY.as_bytes());
     upstream.stream.write_all(DONE.as_bytes()).await.expect("written");
     let last = head(&mut client).await;
-    assert_eq!(answer(&mut client, &last).await, ("HTTP/1.1 200 OK".to_owned(), b"done".to_vec()));
+    assert_eq!(
+        response(&mut client, &last).await,
+        ("HTTP/1.1 200 OK".to_owned(), b"done".to_vec())
+    );
 }
 
 /// The client must see nothing before the response is stored. Shadow mode changes nothing.
@@ -180,19 +186,19 @@ async fn a_guarded_route_forwards_no_informational_response() {
         })
         .await;
         world.upstream.next(Reply::counted(1).after_informational(103));
-        let answer = world.send(payment(KEY)).await;
-        assert_eq!((answer.status, answer.informational), (201, informational), "{mode}");
+        let response = world.send(payment(KEY)).await;
+        assert_eq!((response.status, response.informational), (201, informational), "{mode}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn early_hints_from_an_http2_upstream_pass() {
-    let upstream = FramedUpstream::start(&[Reaction::HintAndAnswer]).await;
+    let upstream = FramedUpstream::start(&[Reaction::HintAndResponse]).await;
     let store = Store::start(StoreKind::Embedded);
     let section =
         format!("[upstream.payments]\nendpoints = [{:?}]\nprotocol = \"http2\"\n", upstream.url());
     let policy = Policy::new().section(&section).route(Route::open("open", &["GET"], PAYMENTS));
     let gateway = Gateway::start(&store, policy).await;
-    let answer = gateway.send(Request::get(PAYMENTS)).await;
-    assert_eq!((answer.status, answer.informational.as_slice()), (200, &[103][..]));
+    let response = gateway.send(Request::get(PAYMENTS)).await;
+    assert_eq!((response.status, response.informational.as_slice()), (200, &[103][..]));
 }

@@ -35,8 +35,8 @@ async fn trailers_pass_in_both_directions() {
     );
     let body = "6\r\nupload\r\n0\r\nX-Check: 7\r\n\r\n";
     client.send_bytes(format!("{head}{body}").as_bytes()).await.expect("sent");
-    let answer = patiently("the answer", client.answer("POST")).await.expect("an answer");
-    assert_eq!((answer.text().as_str(), answer.trailers.one("X-Sum")), ("answer", Some("42")));
+    let response = patiently("the answer", client.response("POST")).await.expect("an answer");
+    assert_eq!((response.text().as_str(), response.trailers.one("X-Sum")), ("answer", Some("42")));
     let run = world.upstream.the_run();
     assert_eq!((run.body.as_slice(), run.trailers.one("X-Check")), (&b"upload"[..], Some("7")));
     assert_eq!(run.headers.one("TE"), Some("trailers"));
@@ -54,13 +54,13 @@ async fn an_upload_gets_100_continue_only_when_the_upstream_is_connected() {
     until("somebody is there", async || (world.upstream.seen().connections == 1).then_some(()))
         .await;
     client.send_bytes(BODY.as_bytes()).await.expect("the body is sent");
-    let answer = patiently("the answer", client.answer("POST")).await.expect("an answer");
-    assert_eq!(answer.status, 201);
+    let response = patiently("the answer", client.response("POST")).await.expect("an answer");
+    assert_eq!(response.status, 201);
     assert!(!world.upstream.the_run().headers.has("Expect"), "it was ours to answer");
     world.upstream.refuse().await;
     let mut client = world.gateway.connect().await;
     client.send_head(&upload()).await.expect("the head is sent");
-    let refused = patiently("the answer", client.answer("POST")).await.expect("an answer");
+    let refused = patiently("the answer", client.response("POST")).await.expect("an answer");
     assert_eq!((refused.status, refused.informational.as_slice()), (502, &[][..]));
 }
 
@@ -69,14 +69,14 @@ async fn the_response_to_head_keeps_its_content_length() {
     let world = world().await;
     world.upstream.next(Reply::status(200).header("Content-Length", "1234"));
     let mut client = world.gateway.connect().await;
-    let answer = client.exchange(&Request::new("HEAD", OPEN)).await;
-    assert_eq!((answer.status, answer.header("Content-Length")), (200, Some("1234")));
+    let response = client.exchange(&Request::new("HEAD", OPEN)).await;
+    assert_eq!((response.status, response.header("Content-Length")), (200, Some("1234")));
     assert_eq!(client.exchange(&Request::get(OPEN)).await.status, 201, "the next on it is whole");
 }
 
 /// Also on a guarded route.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_preflight_reaches_the_api_and_its_answer_the_browser() {
+async fn a_preflight_reaches_the_api_and_its_response_the_browser() {
     let world = world().await;
     let allowed = [
         ("Access-Control-Allow-Origin", "https://shop.example"),
@@ -93,10 +93,10 @@ async fn a_preflight_reaches_the_api_and_its_answer_the_browser() {
     let preflight = Request::new("OPTIONS", PAYMENTS);
     let preflight =
         sent.iter().fold(preflight, |request, (name, value)| request.header(name, value));
-    let answer = world.send(preflight).await;
-    assert_eq!(answer.status, 204);
+    let response = world.send(preflight).await;
+    assert_eq!(response.status, 204);
     for (name, value) in allowed {
-        assert_eq!(answer.header(name), Some(value));
+        assert_eq!(response.header(name), Some(value));
     }
     let run = world.upstream.the_run();
     for (name, value) in sent {
@@ -113,7 +113,7 @@ async fn each_event_arrives_when_it_is_sent() {
     world.upstream.next(events.then_after(&gates[1], "data: 2\n\n"));
     let mut client = world.gateway.connect().await;
     client.send(&Request::get(OPEN)).await.expect("sent");
-    let head = client.answer_head("GET").await.expect("a head");
+    let head = client.response_head("GET").await.expect("a head");
     assert_eq!(head.header("Content-Type"), Some("text/event-stream"));
     for number in 0..3 {
         let event = patiently("an event", client.next_bytes()).await.expect("bytes");
@@ -156,7 +156,7 @@ async fn a_client_that_does_not_read_stops_the_upstream() {
         }
         written
     });
-    let head = patiently("a head", client.answer_head("GET")).await.expect("a head");
+    let head = patiently("a head", client.response_head("GET")).await.expect("a head");
     assert_eq!(head.status, 200);
     let written = written.await.expect("no panic");
     assert!(written < LARGE / 4, "{written} bytes were taken for a client that reads nothing");
@@ -222,7 +222,7 @@ async fn a_websocket_is_tunnelled() {
     dial(&world, "/chat").await.expect("a WebSocket");
     // This upstream does not support WebSockets, and gives its usual response.
     match dial(&world, OPEN).await {
-        Err(Error::Http(answer)) => assert_eq!(answer.status(), 201),
+        Err(Error::Http(response)) => assert_eq!(response.status(), 201),
         other => panic!("{other:?}"),
     }
 }
@@ -266,7 +266,7 @@ async fn an_idle_stream_is_aborted() {
         .next(Reply::status(200).body("first").then_after(&Gate::new(), "never").chunked());
     let mut client = world.gateway.connect().await;
     client.send(&Request::get(OPEN)).await.expect("sent");
-    let cut = patiently("the end", client.answer("GET")).await;
+    let cut = patiently("the end", client.response("GET")).await;
     assert!(cut.is_err(), "{cut:?}");
 }
 
@@ -303,6 +303,6 @@ async fn a_101_for_an_unprotected_request_gives_502() {
     .await;
     let switched = "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: x\r\n\r\n";
     world.upstream.next(Reply::raw(switched));
-    let answer = world.send(Request::post(PAYMENTS).json(BODY)).await;
-    assert_eq!((answer.status, answer.outcome()), (502, Some("unprotected")), "{answer:?}");
+    let response = world.send(Request::post(PAYMENTS).json(BODY)).await;
+    assert_eq!((response.status, response.outcome()), (502, Some("unprotected")), "{response:?}");
 }

@@ -17,14 +17,14 @@ fn open_route(upstream: &Upstream) -> Policy {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_first_byte_of_an_answer_does_not_wait_for_the_last() {
+async fn the_first_byte_of_a_response_does_not_wait_for_the_last() {
     let world = World::start(StoreKind::Embedded, open_route).await;
     let gate = Gate::new();
     world.upstream.next(Reply::status(200).body("first").then_after(&gate, "last").chunked());
     let mut client = world.gateway.connect().await;
     client.send(&Request::get(STREAM)).await.expect("the request is sent");
     let text = patiently("the first byte while the last is held", async {
-        let head = client.answer_head("GET").await.expect("a head");
+        let head = client.response_head("GET").await.expect("a head");
         assert_eq!(head.status, 200, "{head:?}");
         String::from_utf8_lossy(&client.next_bytes().await.expect("bytes")).into_owned()
     })
@@ -46,8 +46,8 @@ async fn the_first_byte_of_an_upload_does_not_wait_for_the_last() {
     world.upstream.until("half the body at the upstream", |seen| seen.body_bytes == 10).await;
     assert_eq!(world.upstream.runs(), 0, "the request is not whole yet");
     client.send_bytes(rest).await.expect("the rest is sent");
-    let answer = patiently("the answer", client.answer("POST")).await.expect("an answer");
-    assert_eq!(answer.status, 201, "{answer:?}");
+    let response = patiently("the answer", client.response("POST")).await.expect("an answer");
+    assert_eq!(response.status, 201, "{response:?}");
     assert_eq!(world.upstream.the_run().body, BODY.as_bytes());
 }
 
@@ -58,9 +58,9 @@ async fn large_bodies_pass_whole_and_are_not_held_in_memory() {
     let large: Vec<u8> = Vec::from_iter((0..LARGE / 8).map(usize::to_le_bytes)).into_flattened();
     let before = world.gateway.memory_bytes();
     world.upstream.next(Reply::status(200).body(&large));
-    let answer = world.send(Request::post(STREAM).body(&large).chunked(65_536)).await;
-    assert_eq!(answer.status, 200);
-    assert!(answer.body == large, "the answer arrived changed");
+    let response = world.send(Request::post(STREAM).body(&large).chunked(65_536)).await;
+    assert_eq!(response.status, 200);
+    assert!(response.body == large, "the answer arrived changed");
     assert!(world.upstream.the_run().body == large, "the upload arrived changed");
     let grown = world.gateway.memory_bytes().saturating_sub(before);
     assert!(grown < LARGE as u64 / 2, "{grown} bytes held for two bodies of {LARGE}");
@@ -72,9 +72,9 @@ case!(on shared because "the embedded store cannot be down",
         let mut world = World::start(store, open_route).await;
         world.store.kill();
         for run in 1..=2 {
-            let answer = world.send(Request::post(STREAM).key(KEY).json(BODY)).await;
-            assert_eq!(answer.status, 201, "{answer:?}");
-            assert!(!answer.headers.has("Idempotent-Replayed"), "{answer:?}");
+            let response = world.send(Request::post(STREAM).key(KEY).json(BODY)).await;
+            assert_eq!(response.status, 201, "{response:?}");
+            assert!(!response.headers.has("Idempotent-Replayed"), "{response:?}");
             assert_eq!(world.upstream.runs(), run);
         }
         assert_eq!(world.upstream.executions()[0].key(), Some(KEY), "the key is not ours to take");

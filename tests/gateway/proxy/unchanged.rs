@@ -38,7 +38,7 @@ fn large() -> Request {
 async fn refusal_of(world: &World, request: Request) -> u16 {
     let mut client = world.gateway.connect().await;
     client.send_head(&request.header("Expect", "100-continue")).await.expect("sent");
-    client.answer("POST").await.expect("an answer").status
+    client.response("POST").await.expect("an answer").status
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -117,11 +117,15 @@ async fn a_request_without_a_key_passes_whatever_its_size() {
         (medium.clone(), false, true),
         (medium, true, true),
     ] {
-        let answer = match is_h2 {
+        let response = match is_h2 {
             true => world.gateway.send_h2(&request).await,
             false => world.send(request.clone()).await,
         };
-        assert_eq!((answer.status, answer.outcome()), (201, Some("unprotected")), "{answer:?}");
+        assert_eq!(
+            (response.status, response.outcome()),
+            (201, Some("unprotected")),
+            "{response:?}"
+        );
         let run = world.upstream.executions().pop().expect("an execution");
         assert!(run.body == request.content());
         assert_eq!(run.headers.has("Content-Length"), has_length);
@@ -142,7 +146,7 @@ async fn a_slow_request_without_a_key_reaches_the_upstream_before_it_ends() {
     client.send_bytes(b"ab").await.expect("sent");
     world.upstream.until("the upstream is called", |seen| seen.connections == 1).await;
     client.send_bytes(b"cd").await.expect("sent");
-    assert_eq!(client.answer("POST").await.expect("an answer").outcome(), Some("unprotected"));
+    assert_eq!(client.response("POST").await.expect("an answer").outcome(), Some("unprotected"));
     assert_eq!(world.upstream.the_run().body, b"abcd");
 }
 
@@ -173,8 +177,8 @@ async fn other_safe_methods_pass_unless_the_route_or_the_client_asks_for_a_guard
     .await;
     for method in ["QUERY", "PROPFIND", "REPORT", "SEARCH"] {
         for path in ["/a", "/a", "/strict"] {
-            let answer = world.send(Request::new(method, path).json(BODY)).await;
-            assert_eq!((answer.status, answer.outcome()), (201, None), "{method} {path}");
+            let response = world.send(Request::new(method, path).json(BODY)).await;
+            assert_eq!((response.status, response.outcome()), (201, None), "{method} {path}");
             assert_eq!(world.upstream.executions().pop().expect("a run").body, BODY.as_bytes());
         }
     }

@@ -5,7 +5,7 @@ use oncegate_test_support::receipts::{Shop, cut};
 use oncegate_test_support::wait::until;
 use oncegate_test_support::world::BODY;
 use oncegate_test_support::{
-    Answer, Gateway, Policy, Reply, Request, Store, Upstream, World, case,
+    Gateway, Policy, Reply, Request, Response, Store, Upstream, World, case,
 };
 
 use super::route;
@@ -20,9 +20,9 @@ fn order() -> Request {
     Request::post(PAYMENTS).json(BODY)
 }
 
-async fn order_after_the_retention(world: &World) -> Answer {
+async fn order_after_the_retention(world: &World) -> Response {
     until("the end of the retention", async || {
-        Some(world.send(order()).await).filter(|answer| answer.outcome() != Some("replayed"))
+        Some(world.send(order()).await).filter(|response| response.outcome() != Some("replayed"))
     })
     .await
 }

@@ -5,7 +5,7 @@
 use oncegate_test_support::policy::PAYMENTS;
 use oncegate_test_support::receipts::{Shop, introduce, receipt_of};
 use oncegate_test_support::wait::until;
-use oncegate_test_support::{Answer, Policy, Reply, Request, StoreKind, Upstream, World, case};
+use oncegate_test_support::{Policy, Reply, Request, Response, StoreKind, Upstream, World, case};
 
 use super::route;
 
@@ -19,11 +19,11 @@ fn policy(upstream: &Upstream, component: &str, config: &str) -> Policy {
 }
 
 /// Retries until the record has expired, so that the upstream is asked.
-async fn late_retry(world: &World, body: &str) -> Answer {
+async fn late_retry(world: &World, body: &str) -> Response {
     let calls = world.upstream.runs();
     until("the end of the retention", async || {
-        let answer = world.send(Request::post(PAYMENTS).json(body)).await;
-        (world.upstream.runs() > calls).then_some(answer)
+        let response = world.send(Request::post(PAYMENTS).json(body)).await;
+        (world.upstream.runs() > calls).then_some(response)
     })
     .await
 }
@@ -32,7 +32,7 @@ async fn late_retry(world: &World, body: &str) -> Answer {
 async fn runs_once(store: StoreKind, component: &str, config: &str, body: &str, reply: &str) {
     let world = World::start(store, |upstream| policy(upstream, component, config)).await;
     let (shop, reply) = (Shop::behind(&world.upstream), reply.to_owned());
-    shop.answer_with(move |_| {
+    shop.respond_with(move |_| {
         Reply::status(200).header("Content-Type", "application/json").body(reply.clone())
     });
     world.send(Request::post(PAYMENTS).json(body)).await.is_fresh(200);

@@ -21,7 +21,7 @@ fn tools(upstream: &Upstream) -> Policy {
 }
 
 case!(on all,
-    async fn a_found_answer_gets_the_id_of_the_retry(store) {
+    async fn a_found_response_gets_the_id_of_the_retry(store) {
         const FIRST: &str = r#"{"jsonrpc":"2.0","id":1,"result":{"content":[]}}"#;
         let world = World::start(store, tools).await;
         let empty = Store::start(store);
@@ -34,7 +34,7 @@ case!(on all,
         let shop = Shop::behind(&world.upstream);
         let forms = [("application/json", FIRST.to_owned()), ("text/event-stream", format!("data: {FIRST}\n\n"))];
         for (form, body) in forms {
-            shop.answer_with(move |_| Reply::status(200).header("Content-Type", form).body(&body));
+            shop.respond_with(move |_| Reply::status(200).header("Content-Type", form).body(&body));
             shop.leave_in_doubt(&world.gateway, call(form, 1)).await;
             for (gateway, id) in [(&world.gateway, 2), (&world.gateway, 3), (&without_record, 4), (&without_record, 5)] {
                 let text = gateway.send(call(form, id)).await.text();
@@ -74,8 +74,8 @@ case!(on shared because "the embedded store cannot be down",
         }
         world.store.kill();
         for request in requests {
-            let answer = world.send(request).await;
-            assert_eq!((answer.status, answer.outcome(), answer.header(HEADER)), (201, Some("unprotected"), None));
+            let response = world.send(request).await;
+            assert_eq!((response.status, response.outcome(), response.header(HEADER)), (201, Some("unprotected"), None));
         }
         world.send(payment_of(KEY, "{}")).await.is_mismatch();
         assert_eq!(shop.orders(), 2);
@@ -92,7 +92,7 @@ case!(on all,
         let line = format!("keys erase --scope ada --apply --by test --admin {}", world.gateway.admin_address());
         let erased = run(Command::new(binary()).args(line.split(' ')));
         assert_eq!(erased.code, Some(0), "{erased:?}");
-        shop.answer_with(|_| Reply::status(201));
+        shop.respond_with(|_| Reply::status(201));
         assert_eq!(world.send(request()).await.is_fresh(201).text(), "");
         assert_eq!(shop.orders(), 1);
     }

@@ -26,7 +26,7 @@ async fn until_distrusted(gateway: &Gateway, expected: u64) {
 }
 
 case!(on all,
-    async fn a_lost_answer_a_failure_and_a_timeout_are_sent_again_while_the_client_waits(store) {
+    async fn a_lost_response_a_failure_and_a_timeout_are_sent_again_while_the_client_waits(store) {
         let world = with_known_handler(store, |it| Policy::with(it).route(route().set("upstream_timeout", "\"2s\""))).await;
         let shop = Shop::behind(&world.upstream);
         shop.then(cut);
@@ -61,14 +61,14 @@ case!(on all,
 );
 
 case!(on all,
-    async fn resends_end_at_their_limit_with_an_answer_that_asks_for_a_retry(kind) {
+    async fn resends_end_at_their_limit_with_a_response_that_asks_for_a_retry(kind) {
         let (upstream, store) = (Upstream::start().await, Store::start(kind));
         let gateway = Gateway::start(&store, policy(&upstream)).await;
         introduce(&gateway, &upstream, payment("first")).await;
         upstream.always(|_| Reply::status(500));
-        let answer = gateway.send(payment(KEY)).await;
-        answer.is_problem(503, "unconfirmed", "same-key");
-        assert_eq!((answer.retry_after_s(), upstream.runs()), (1, 1 + 7));
+        let response = gateway.send(payment(KEY)).await;
+        response.is_problem(503, "unconfirmed", "same-key");
+        assert_eq!((response.retry_after_s(), upstream.runs()), (1, 1 + 7));
     }
 );
 
@@ -183,7 +183,7 @@ case!(on all,
 );
 
 case!(on all,
-    async fn a_confirmed_answer_is_final_whatever_its_status(store) {
+    async fn a_confirmed_response_is_final_whatever_its_status(store) {
         let world = World::start(store, policy).await;
         world.upstream.always(|it| Reply::status(503).header(HEADER, &receipt_of(it).expect("a receipt")));
         let first = world.pay(KEY).await;

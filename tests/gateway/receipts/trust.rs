@@ -36,9 +36,9 @@ case!(on all,
         let world = World::start(store, policy).await;
         for (n, refusal) in refusals().into_iter().enumerate() {
             world.upstream.next(refusal);
-            let answer = world.pay(format!("key-{n}")).await;
-            assert_eq!(world.upstream.runs(), n + 1, "{answer:?}");
-            assert!(!has_fallen_back(&world.gateway).await, "{answer:?}");
+            let response = world.pay(format!("key-{n}")).await;
+            assert_eq!(world.upstream.runs(), n + 1, "{response:?}");
+            assert!(!has_fallen_back(&world.gateway).await, "{response:?}");
         }
     }
 );
@@ -69,8 +69,8 @@ case!(on all,
         for (n, success) in successes.into_iter().enumerate() {
             assert!(!has_fallen_back(&world.gateway).await);
             world.upstream.next(success);
-            let answer = world.pay(format!("key-{n}")).await;
-            assert!(has_fallen_back(&world.gateway).await, "{answer:?}");
+            let response = world.pay(format!("key-{n}")).await;
+            assert!(has_fallen_back(&world.gateway).await, "{response:?}");
             world.gateway.reload(without_receipts(&world.upstream)).await;
             world.gateway.reload(policy(&world.upstream)).await;
         }
@@ -84,8 +84,8 @@ case!(on all,
         shop.leave_in_doubt(&world.gateway, payment(KEY)).await;
         for refusal in refusals() {
             world.upstream.next(refusal);
-            let answer = world.pay(KEY).await;
-            assert_eq!(answer.outcome(), Some("unconfirmed"), "{answer:?}");
+            let response = world.pay(KEY).await;
+            assert_eq!(response.outcome(), Some("unconfirmed"), "{response:?}");
         }
         world.pay(KEY).await.is_fresh(201);
         assert_eq!(shop.orders(), 1);

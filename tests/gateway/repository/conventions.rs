@@ -32,7 +32,7 @@ fn tests_that_name_their_store_say_why() {
 fn status_codes_are_chosen_in_one_table() {
     let files = files_of_type("gateway/server/src/exchange", "rs");
     // These two only convert a number that was chosen elsewhere.
-    let converts = ["stored_answer.rs", "rpc.rs"];
+    let converts = ["stored_response.rs", "rpc.rs"];
     for file in files.iter().filter(|file| !converts.iter().any(|name| file.ends_with(name))) {
         assert!(!read_file(file).contains("StatusCode::"), "{}", file.display());
     }

@@ -38,7 +38,7 @@ const POLICY_FOLDERS: [&str; 10] = [
 ];
 
 /// The folders of `exchange` that the steps work with. Each uses only those before it, and no step.
-const BELOW_STEPS: &[&str] = &["request", "keys", "execution", "answer", "receipts"];
+const BELOW_STEPS: &[&str] = &["request", "keys", "execution", "response", "receipts"];
 
 const GATEWAY: &str = "exchange::gateway";
 /// The state of steps, which `Gateway` holds. It may import these files, although their folders import it.

@@ -16,7 +16,7 @@ fn first_cells(page: &str) -> BTreeSet<&str> {
 }
 
 #[test]
-fn the_manual_explains_every_answer_of_the_gateway_and_no_other() {
+fn the_manual_explains_every_response_of_the_gateway_and_no_other() {
     let source = read_file("gateway/server/src/base/problem/table.rs");
     let (_, table) = source.split_once("table! { self;").expect("the table");
     let (table, _) = table.split_once("\n        }\n").expect("its end");

@@ -5,7 +5,7 @@ use oncegate_test_support::upstream::Execution;
 use oncegate_test_support::wait::until;
 use oncegate_test_support::world::{BODY, KEY, payment, payment_of};
 use oncegate_test_support::{
-    Answer, Gate, Policy, Reply, Request, Route, StoreKind, Upstream, World,
+    Gate, Policy, Reply, Request, Response, Route, StoreKind, Upstream, World,
 };
 
 const SHOP: &str = "https://shop.example";
@@ -49,9 +49,9 @@ fn preflight(origin: &str) -> Request {
 
 /// Asserts that the page can read the response, and the headers that say how to retry.
 #[track_caller]
-fn assert_readable(answer: &Answer, expected: &str) {
-    assert_eq!(answer.header("Access-Control-Allow-Origin"), Some(expected), "{answer:?}");
-    let exposed = answer.header("Access-Control-Expose-Headers").unwrap_or_default();
+fn assert_readable(response: &Response, expected: &str) {
+    assert_eq!(response.header("Access-Control-Allow-Origin"), Some(expected), "{response:?}");
+    let exposed = response.header("Access-Control-Expose-Headers").unwrap_or_default();
     for name in ["idempotency-status", "idempotency-retry", "retry-after"] {
         assert!(exposed.split(", ").any(|shown| shown == name), "{name} in {exposed:?}");
     }
@@ -59,9 +59,9 @@ fn assert_readable(answer: &Answer, expected: &str) {
 
 /// Asserts that no page of another origin can read the response.
 #[track_caller]
-fn assert_hidden(answer: &Answer) {
+fn assert_hidden(response: &Response) {
     let allows = |name: &str| name.to_ascii_lowercase().starts_with("access-control-allow");
-    assert!(!answer.headers.0.iter().any(|(name, _)| allows(name)), "{answer:?}");
+    assert!(!response.headers.0.iter().any(|(name, _)| allows(name)), "{response:?}");
 }
 
 /// Otherwise a script would see `in-progress` as a network error.

@@ -1,4 +1,4 @@
-//! A refusal that asks for the same request again is not the operation's answer.
+//! A refusal that asks for the same request again is not the operation's response.
 
 use oncegate_test_support::gateway::Launch;
 use oncegate_test_support::world::payment;

@@ -70,8 +70,12 @@ async fn a_request_without_the_cookie_passes_whatever_its_size() {
         sign_in("csrftoken=", "right"),
         sign_in("csrftoken=\"\"; other=a", "right"),
     ] {
-        let answer = world.send(request).await;
-        assert_eq!((answer.status, answer.outcome()), (201, Some("unprotected")), "{answer:?}");
+        let response = world.send(request).await;
+        assert_eq!(
+            (response.status, response.outcome()),
+            (201, Some("unprotected")),
+            "{response:?}"
+        );
     }
     let metrics = world.gateway.metrics().await;
     assert_eq!(metrics.sum("oncegate_unprotected_total", &[("reason", "missing-scope")]), 4);

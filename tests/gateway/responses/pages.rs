@@ -3,7 +3,7 @@
 use oncegate_test_support::policy::PAYMENTS;
 use oncegate_test_support::upstream::End;
 use oncegate_test_support::world::{KEY, payment, payment_of};
-use oncegate_test_support::{Answer, Gate, Policy, Reply, Request, StoreKind, Upstream, World};
+use oncegate_test_support::{Gate, Policy, Reply, Request, Response, StoreKind, Upstream, World};
 
 const HTML: &str = "text/html; charset=utf-8";
 const PROBLEM: &str = "application/problem+json";
@@ -13,9 +13,9 @@ fn navigation(request: Request) -> Request {
 }
 
 #[track_caller]
-fn assert_page(answer: &Answer, status: u16, words: &str) {
-    assert_eq!((answer.status, answer.header("Content-Type")), (status, Some(HTML)));
-    assert!(answer.text().contains(words), "{}", answer.text());
+fn assert_page(response: &Response, status: u16, words: &str) {
+    assert_eq!((response.status, response.header("Content-Type")), (status, Some(HTML)));
+    assert!(response.text().contains(words), "{}", response.text());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -34,8 +34,8 @@ async fn a_page_says_whether_the_operation_ran() {
 
     world.upstream.next(Reply::nothing(End::Reset));
     for status in [502, 409] {
-        let answer = world.send(navigation(payment("lost"))).await;
-        assert_page(&answer, status, "It may have been carried out");
+        let response = world.send(navigation(payment("lost"))).await;
+        assert_page(&response, status, "It may have been carried out");
     }
     assert_page(&world.send(navigation(Request::post(PAYMENTS))).await, 400, "was not accepted");
     assert_page(&world.send(navigation(Request::get("/none"))).await, 404, "does not exist");
@@ -79,8 +79,8 @@ async fn only_a_navigation_that_accepts_html_gets_a_page() {
         (&[], PROBLEM),
     ] {
         let add = |request: Request, (name, value): &(&str, &str)| request.header(name, value);
-        let answer = world.send(headers.iter().fold(Request::post(PAYMENTS), add)).await;
-        assert_eq!(answer.header("Content-Type"), Some(expected), "{headers:?}");
+        let response = world.send(headers.iter().fold(Request::post(PAYMENTS), add)).await;
+        assert_eq!(response.header("Content-Type"), Some(expected), "{headers:?}");
     }
 }
 
@@ -97,8 +97,8 @@ async fn a_form_or_contract_of_the_policy_wins_over_the_page() {
     ];
     for (policy, expected) in cases {
         let world = World::start(StoreKind::Embedded, policy).await;
-        let answer = world.send(navigation(Request::post(PAYMENTS))).await;
-        assert_eq!((answer.status, answer.header("Content-Type")), (400, Some(expected)));
+        let response = world.send(navigation(Request::post(PAYMENTS))).await;
+        assert_eq!((response.status, response.header("Content-Type")), (400, Some(expected)));
     }
 }
 

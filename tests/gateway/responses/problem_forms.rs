@@ -3,14 +3,14 @@
 use oncegate_test_support::policy::{OPERATION, PAYMENTS};
 use oncegate_test_support::upstream::End;
 use oncegate_test_support::world::{BODY, KEY, payment_of};
-use oncegate_test_support::{Answer, Policy, Reply, Request, Route, StoreKind, Upstream, World};
+use oncegate_test_support::{Policy, Reply, Request, Response, Route, StoreKind, Upstream, World};
 use serde_json::{Value, json};
 
 /// Checks the media type, and parses the body as JSON.
 #[track_caller]
-fn document(answer: &Answer, media_type: &str) -> Value {
-    assert_eq!(answer.header("Content-Type"), Some(media_type), "{answer:?}");
-    serde_json::from_slice(&answer.body).unwrap_or_else(|error| panic!("{error}: {answer:?}"))
+fn document(response: &Response, media_type: &str) -> Value {
+    assert_eq!(response.header("Content-Type"), Some(media_type), "{response:?}");
+    serde_json::from_slice(&response.body).unwrap_or_else(|error| panic!("{error}: {response:?}"))
 }
 
 /// SDKs such as Stripe's recognise an error by the member `error`. The retry advice is the same in
@@ -37,15 +37,15 @@ async fn a_route_chooses_the_form_of_its_errors() {
         let lost = world.pay("\"lost\"").await;
         let unknown = world.pay("\"lost\"").await;
         let long = world.pay("x".repeat(256)).await;
-        for (answer, status, expected) in [
+        for (response, status, expected) in [
             (&mismatch, 422, "new-key"),
             (&lost, 502, "after-resolution"),
             (&unknown, 409, "after-resolution"),
             (&long, 400, "new-key"),
         ] {
-            assert_eq!(answer.status, status, "{answer:?}");
-            assert_eq!(answer.header("Idempotency-Retry"), Some(expected), "{answer:?}");
-            let body = document(answer, media_type);
+            assert_eq!(response.status, status, "{response:?}");
+            assert_eq!(response.header("Idempotency-Retry"), Some(expected), "{response:?}");
+            let body = document(response, media_type);
             assert_eq!(body.pointer(retry), Some(&json!(expected)), "{body}");
         }
         let body = document(&mismatch, media_type);
@@ -85,9 +85,9 @@ async fn the_default_form_applies_to_all_routes_unless_a_route_overrides_it() {
         (Request::get("/nowhere"), 404, "no-route"),
         (Request::get("/read"), 502, "upstream-failed"),
     ] {
-        let answer = world.send(request).await;
-        assert_eq!(answer.status, status, "{answer:?}");
-        assert_eq!(document(&answer, "application/json")["error"]["code"], code);
+        let response = world.send(request).await;
+        assert_eq!(response.status, status, "{response:?}");
+        assert_eq!(document(&response, "application/json")["error"]["code"], code);
     }
     world.send(Request::get("/plain")).await.is_problem(502, "upstream-failed", "same-key");
 }

@@ -17,7 +17,7 @@ fn attempt(value: &str) -> Request {
     names.fold(payment(KEY), |request, name| request.header(name, value))
 }
 
-fn first_answer() -> Reply {
+fn first_response() -> Reply {
     let names = [ECHOED, OF_THE_ATTEMPT, OF_THE_RESULT].concat();
     names.iter().fold(Reply::status(201), |reply, name| reply.header(name, "first"))
 }
@@ -27,7 +27,7 @@ async fn a_replay_echoes_the_ids_of_the_retry_and_keeps_those_of_the_result() {
     let world =
         World::start(StoreKind::Embedded, |it| Policy::payments_with(it, "replay_drop", "[]"))
             .await;
-    world.upstream.next(first_answer());
+    world.upstream.next(first_response());
     let first = world.send(attempt("first")).await;
     assert_eq!(ECHOED.map(|name| first.header(name)), [Some("first"); 2]);
     let too_long = "a".repeat(1025);
@@ -49,7 +49,7 @@ async fn replay_keep_wins_and_a_record_that_has_more_is_filtered() {
         Policy::payments_with(upstream, "replay_keep", &format!("{kept:?}"))
     })
     .await;
-    world.upstream.next(first_answer());
+    world.upstream.next(first_response());
     let first = world.send(attempt("first")).await;
     let replay = world.send(attempt("second")).await;
     for name in &kept {
@@ -69,7 +69,7 @@ async fn a_retry_that_joins_a_stream_gets_its_own_ids() {
     let world =
         World::start(StoreKind::Embedded, |upstream| Policy::with(upstream).route(route)).await;
     let gate = Gate::new();
-    let events = first_answer().header("Content-Type", "text/event-stream");
+    let events = first_response().header("Content-Type", "text/event-stream");
     let events = events.header("Trailer", "x-ms-request-id, x-total").body("data: 1\n\n");
     let events = events.then_after(&gate, "data: 2\n\n").chunked();
     world.upstream.next(events.trailer("x-ms-request-id", "first").trailer("x-total", "2"));
@@ -77,7 +77,7 @@ async fn a_retry_that_joins_a_stream_gets_its_own_ids() {
     for id in ["first", "second"] {
         let mut connection = world.gateway.connect().await;
         connection.send(&attempt(id).header("TE", "trailers")).await.expect("sent");
-        let head = connection.answer_head("POST").await.expect("a head");
+        let head = connection.response_head("POST").await.expect("a head");
         assert_eq!(ECHOED.map(|name| head.header(name)), [Some(id); 2]);
         assert_eq!(head.headers.has(OF_THE_ATTEMPT[0]), id == "first");
         connections.push(connection);

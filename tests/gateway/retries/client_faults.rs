@@ -17,10 +17,10 @@ async fn broken_upload(id: &str, framing: &str, body: &str) {
     );
     let mut client = world.gateway.connect().await;
     client.send_bytes(format!("{head}{body}").as_bytes()).await.expect("sent");
-    let answer = patiently("an answer or the end", client.answer("POST")).await;
-    let result = match answer {
-        Ok(answer) => {
-            assert_eq!(answer.status, 400, "{answer:?}");
+    let response = patiently("an answer or the end", client.response("POST")).await;
+    let result = match response {
+        Ok(response) => {
+            assert_eq!(response.status, 400, "{response:?}");
             "400"
         }
         Err(_) => "closed",
@@ -43,7 +43,7 @@ async fn fault_a2_a_chunk_longer_than_it_says() {
 
 /// Range and conditional headers do not change a replay.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn fault_h3_a_retry_with_conditions_gets_the_whole_answer() {
+async fn fault_h3_a_retry_with_conditions_gets_the_whole_response() {
     let world = World::payments(StoreKind::Redis).await;
     world.upstream.next(Reply::counted(1).header("ETag", "\"one\""));
     let first = world.pay(KEY).await;
@@ -70,7 +70,7 @@ async fn fault_h5_a_client_leaves_in_its_replay() {
     for _ in 0..10 {
         let mut client = world.gateway.connect().await;
         client.send(&payment(KEY)).await.expect("sent");
-        patiently("the head", client.answer_head("POST")).await.expect("a head");
+        patiently("the head", client.response_head("POST")).await.expect("a head");
         drop(client);
     }
     world.pay(KEY).await.is_replay_of(&first);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use oncegate_test_support::policy::PAYMENTS;
 use oncegate_test_support::wait::{patiently, until};
 use oncegate_test_support::world::{BODY, KEY, payment};
-use oncegate_test_support::{Answer, Gate, Reply, Request, StoreKind, World, case, http2};
+use oncegate_test_support::{Gate, Reply, Request, Response, StoreKind, World, case, http2};
 
 /// How long the upstream goes on after the disconnect. The gateway must have time to notice it, or
 /// a wrong cancellation would not show.
@@ -27,14 +27,14 @@ fn open_later(gate: Gate) {
 }
 
 /// Retries until there is a response. Until then only `in-progress` is allowed.
-async fn retry_until_stored(world: &World) -> Answer {
+async fn retry_until_stored(world: &World) -> Response {
     until("the answer to be stored", async || {
-        let answer = world.pay(KEY).await;
-        if answer.status == 409 {
-            answer.is_in_progress();
+        let response = world.pay(KEY).await;
+        if response.status == 409 {
+            response.is_in_progress();
             return None;
         }
-        Some(answer)
+        Some(response)
     })
     .await
 }
@@ -59,7 +59,7 @@ case!(on all,
         let (world, gate) = slow_world(store).await;
         let request = payment(KEY);
         tokio::select! {
-            answer = http2::send(world.gateway.address(), &request) => panic!("{answer:?}"),
+            response = http2::send(world.gateway.address(), &request) => panic!("{response:?}"),
             () = world.upstream.until_runs(1) => {}
         }
         open_later(gate);

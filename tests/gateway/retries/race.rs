@@ -1,7 +1,7 @@
 //! Concurrent requests with one key, through two gateways on one Redis.
 
 use oncegate_test_support::world::{KEY, payment};
-use oncegate_test_support::{Answer, Gateway, Policy, Store, Upstream, case};
+use oncegate_test_support::{Gateway, Policy, Response, Store, Upstream, case};
 
 /// Half of them go through each gateway.
 const REQUESTS: usize = 200;
@@ -15,21 +15,21 @@ case!(on shared because "it needs two gateways",
 
         let clients: Vec<_> =
             (0..REQUESTS).map(|number| gateways[number % 2].spawn_send(payment(KEY))).collect();
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         for client in clients {
-            answers.push(client.await.expect("the client lives"));
+            responses.push(client.await.expect("the client lives"));
         }
 
         assert_eq!(upstream.runs(), 1, "one execution, whatever else");
-        let (fresh, others): (Vec<&Answer>, Vec<&Answer>) =
-            answers.iter().partition(|answer| answer.outcome() == Some("fresh"));
+        let (fresh, others): (Vec<&Response>, Vec<&Response>) =
+            responses.iter().partition(|response| response.outcome() == Some("fresh"));
         assert_eq!(fresh.len(), 1, "one winner");
         let winner = fresh[0].is_fresh(201);
-        for answer in others {
-            if answer.status == 409 {
-                answer.is_in_progress();
+        for response in others {
+            if response.status == 409 {
+                response.is_in_progress();
             } else {
-                answer.is_replay_of(winner);
+                response.is_replay_of(winner);
             }
         }
 
@@ -56,17 +56,17 @@ case!(on shared because "it needs two gateways",
                 (number, gateways[number / 2 % 2].spawn_send(request))
             })
             .collect();
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         for (number, client) in clients {
-            answers.push((body(number), client.await.expect("the client lives")));
+            responses.push((body(number), client.await.expect("the client lives")));
         }
 
         let run = upstream.the_run();
-        for (body, answer) in &answers {
+        for (body, response) in &responses {
             if body.as_bytes() == run.body {
-                assert_eq!(answer.status, 201, "{body}: {answer:?}");
+                assert_eq!(response.status, 201, "{body}: {response:?}");
             } else {
-                answer.is_mismatch();
+                response.is_mismatch();
             }
         }
     }

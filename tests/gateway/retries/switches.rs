@@ -41,7 +41,7 @@ async fn with_the_demo_policy_a_retry_waits_for_the_first_attempt() {
 }
 
 case!(on all,
-    async fn a_waiting_caller_gets_the_first_answer(store) {
+    async fn a_waiting_caller_gets_the_first_response(store) {
         let world = World::start(store, |upstream| {
             Policy::payments_with(upstream, "in_flight", "{ wait = \"20s\" }")
         })
@@ -93,9 +93,9 @@ case!(on all,
         assert_eq!(first.await.expect("the client lives").outcome(), Some("released"));
         let mut fresh = 0;
         for waiting in waiting {
-            let answer = waiting.await.expect("the client lives");
-            assert_eq!(answer.status, 201, "{answer:?}");
-            fresh += usize::from(answer.outcome() == Some("fresh"));
+            let response = waiting.await.expect("the client lives");
+            assert_eq!(response.status, 201, "{response:?}");
+            fresh += usize::from(response.outcome() == Some("fresh"));
         }
         assert_eq!(fresh, 1);
         assert_eq!(world.upstream.runs(), 2, "the refused attempt and one more");
@@ -153,8 +153,8 @@ case!(on all,
         for request in [preflight, Request::get(PAYMENTS).key(KEY), Request::new("HEAD", PAYMENTS)] {
             let before = world.upstream.runs();
             for round in 1..=2 {
-                let answer = world.send(request.clone()).await;
-                assert_eq!((answer.status, answer.outcome()), (201, None), "{answer:?}");
+                let response = world.send(request.clone()).await;
+                assert_eq!((response.status, response.outcome()), (201, None), "{response:?}");
                 assert_eq!(world.upstream.runs(), before + round);
             }
         }

@@ -33,7 +33,7 @@ case!(on all,
         let last = world.gateways.last().expect("a gateway runs");
         let mut waiting = Reader::open(Http2, last.address(), &request("\"waits\"")).await;
         waiting.stays_silent().await;
-        call.answer(200, &[JSON], body("1")).await;
+        call.respond(200, &[JSON], body("1")).await;
         assert_eq!(reader.finish().await.is_fresh(200).text(), body("1"));
         assert_eq!(waiting.finish().await.text(), body("\"waits\""));
         for id in ["1", "22", "\"a \\\" b\"", "9007199254740993", "\"1\""] {
@@ -88,8 +88,8 @@ async fn refusals_are_json_rpc_errors_with_the_id_of_the_refused_call() {
         ),
         format!("{{\"jsonrpc\":\"2.0\",\"id\":1,\"method\":\"tr\\u0061nsfer\",{params}}}"),
     ] {
-        let answer = world.retry(&Request::post("/conflict").json(&body)).await;
-        assert!(json_of(&answer)["error"]["code"].is_i64(), "{body}: {answer:?}");
+        let response = world.retry(&Request::post("/conflict").json(&body)).await;
+        assert!(json_of(&response)["error"]["code"].is_i64(), "{body}: {response:?}");
     }
 }
 
@@ -115,7 +115,7 @@ async fn an_error_under_200_counts_by_its_code() {
     for garbage in ["<html>", "{\"jsonrpc\":\"2.0\",\"id\":1,\"error\":{\"code\":-32601"] {
         let request = post("rpc", &transfer(1, &world.new_key()));
         let (reader, call) = world.execute(Http1, &request).await;
-        call.answer(200, &[JSON], garbage).await;
+        call.respond(200, &[JSON], garbage).await;
         reader.finish().await;
         assert_ne!(retry_outcome(&world, &request).await, RUNS, "{garbage}");
     }
@@ -127,7 +127,7 @@ async fn a_notification_with_effects_runs_once() {
     let mut notification = transfer(1, &world.new_key());
     notification.as_object_mut().expect("an object").remove("id");
     let (reader, call) = world.execute(Http1, &post("rpc", &notification)).await;
-    call.answer(202, &[], "").await;
+    call.respond(202, &[], "").await;
     let first = reader.finish().await;
     world.retry(&post("rpc", &notification)).await.is_replay_of(&first);
 }
@@ -204,7 +204,7 @@ async fn a_failure_that_shows_an_execution_frees_no_key() {
     ] {
         let request = post("rpc", &transfer(1, &world.new_key()));
         let (reader, call) = world.execute(Http1, &request).await;
-        call.answer(status, &[JSON], body.to_string()).await;
+        call.respond(status, &[JSON], body.to_string()).await;
         reader.finish().await;
         assert_eq!(retry_outcome(&world, &request).await, expected, "{status} {body}");
     }
@@ -220,7 +220,7 @@ async fn the_lists_of_a_route_win_over_the_protocol() {
     for (status, expected) in [(404, "unknown"), (200, RUNS)] {
         let request = post("rpc", &transfer(1, &world.new_key()));
         let (reader, call) = world.execute(Http1, &request).await;
-        call.answer(status, &[JSON], error(1, -32601).to_string()).await;
+        call.respond(status, &[JSON], error(1, -32601).to_string()).await;
         reader.finish().await;
         assert_eq!(retry_outcome(&world, &request).await, expected, "{status}");
     }

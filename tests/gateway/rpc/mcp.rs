@@ -1,4 +1,4 @@
-//! `builtin:mcp`: tool calls whose answers are JSON or streams, and calls that ask for input.
+//! `builtin:mcp`: tool calls whose responses are JSON or streams, and calls that ask for input.
 
 use oncegate_test_support::live::Version::{Http1, Http2};
 use oncegate_test_support::live::{LiveWorld, Reader};
@@ -179,11 +179,11 @@ case!(on all,
             params
         };
         let mut open_streams = Vec::new();
-        for (params, answer) in [(params.clone(), asks("one")), (continued("one"), asks("two")), (continued("two"), sent())] {
+        for (params, response) in [(params.clone(), asks("one")), (continued("one"), asks("two")), (continued("two"), sent())] {
             let (mut reader, mut call) = world.execute(Http2, &tool(1, params)).await;
             call.head(200, &[EVENTS]).await;
-            call.send(event(&result(1, answer.clone()))).await;
-            reader.reads_until(&answer.to_string()).await;
+            call.send(event(&result(1, response.clone()))).await;
+            reader.reads_until(&response.to_string()).await;
             open_streams.push((reader, call));
         }
         let replay = world.retry(&tool(9, continued("two"))).await;
@@ -361,13 +361,16 @@ async fn a_retry_that_cannot_follow_the_task_gets_an_error_that_names_it() {
                 (call(2, params, "second"), needs_session),
                 (call(2, &without_tasks, "first"), true),
             ] {
-                let answer = json_of(&world.retry(&retry).await);
+                let response = json_of(&world.retry(&retry).await);
                 if is_refused {
-                    assert_eq!(answer["id"], 2);
-                    assert_eq!(answer["error"]["data"]["code"], "task-started", "{answer}");
-                    assert!(answer["error"]["message"].to_string().contains("t-17"), "{answer}");
+                    assert_eq!(response["id"], 2);
+                    assert_eq!(response["error"]["data"]["code"], "task-started", "{response}");
+                    assert!(
+                        response["error"]["message"].to_string().contains("t-17"),
+                        "{response}"
+                    );
                 } else {
-                    assert_eq!(answer, result(2, task.clone()));
+                    assert_eq!(response, result(2, task.clone()));
                 }
             }
         }

@@ -7,7 +7,7 @@ mod mcp;
 
 use oncegate_test_support::live::LiveWorld;
 use oncegate_test_support::live::Version::Http1;
-use oncegate_test_support::{Answer, Request, StoreKind};
+use oncegate_test_support::{Request, Response, StoreKind};
 use serde_json::{Value, json};
 
 const JSON: (&str, &str) = ("content-type", "application/json");
@@ -44,28 +44,28 @@ fn post(route: &str, body: &Value) -> Request {
 }
 
 /// Asserts that the request is executed, and answers it with this JSON.
-async fn answered(world: &LiveWorld, request: &Request, body: &Value) -> Answer {
+async fn answered(world: &LiveWorld, request: &Request, body: &Value) -> Response {
     let (reader, call) = world.execute(Http1, request).await;
     assert_eq!(call.body, request.content());
-    call.answer(200, &[JSON], body.to_string()).await;
-    let answer = reader.finish().await;
-    assert_eq!(&json_of(&answer), body);
-    answer
+    call.respond(200, &[JSON], body.to_string()).await;
+    let response = reader.finish().await;
+    assert_eq!(&json_of(&response), body);
+    response
 }
 
 #[track_caller]
-fn json_of(answer: &Answer) -> Value {
-    assert_eq!(answer.header(JSON.0), Some(JSON.1), "{answer:?}");
-    serde_json::from_slice(&answer.body).unwrap_or_else(|error| panic!("{error}: {answer:?}"))
+fn json_of(response: &Response) -> Value {
+    assert_eq!(response.header(JSON.0), Some(JSON.1), "{response:?}");
+    serde_json::from_slice(&response.body).unwrap_or_else(|error| panic!("{error}: {response:?}"))
 }
 
 /// Asserts that the gateway has refused a call with a JSON-RPC error for this id.
 #[track_caller]
-fn assert_refusal(answer: &Answer, id: impl Into<Value>, outcomes: &[&str]) {
-    let body = json_of(answer);
+fn assert_refusal(response: &Response, id: impl Into<Value>, outcomes: &[&str]) {
+    let body = json_of(response);
     assert_eq!((&body["jsonrpc"], body.get("id")), (&json!("2.0"), Some(&id.into())), "{body}");
     assert!(body["error"]["code"].is_i64() && body["error"]["message"].is_string(), "{body}");
     assert!(body.get("result").is_none(), "{body}");
-    assert!(outcomes.contains(&answer.outcome().unwrap_or_default()), "{answer:?}");
-    assert!(answer.headers.has("idempotency-retry"), "{answer:?}");
+    assert!(outcomes.contains(&response.outcome().unwrap_or_default()), "{response:?}");
+    assert!(response.headers.has("idempotency-retry"), "{response:?}");
 }

@@ -59,9 +59,9 @@ async fn a_token_is_refused_if_any_check_fails() {
         ("hunter2".to_owned(), "no token"),
         (String::new(), "nothing"),
     ] {
-        let answer = world.send(with_token(&token)).await;
-        answer.is_problem(401, "not-authenticated", "same-key");
-        let challenge = answer.header("WWW-Authenticate").unwrap_or_default();
+        let response = world.send(with_token(&token)).await;
+        response.is_problem(401, "not-authenticated", "same-key");
+        let challenge = response.header("WWW-Authenticate").unwrap_or_default();
         assert!(challenge.starts_with("Bearer"), "{what}: {challenge:?}");
     }
     let twice = with_token(&good).header("Authorization", format!("Bearer {good}"));
@@ -110,8 +110,8 @@ async fn a_valid_token_is_accepted_however_the_key_set_is_written() {
             (issuer.token_with("alice", json!({ "exp": seconds_from_now(-60) })), 401),
         ] {
             let request = Request::post(&format!("/{name}")).key(KEY);
-            let answer = gateway.send(request.header("Authorization", format!("Bearer {token}")));
-            assert_eq!(answer.await.status, status, "{name}");
+            let response = gateway.send(request.header("Authorization", format!("Bearer {token}")));
+            assert_eq!(response.await.status, status, "{name}");
         }
     }
 }
@@ -125,13 +125,13 @@ async fn the_key_set_is_fetched_once_and_survives_an_outage_and_a_reload() {
     let section = format!("[upstream.issuer]\nendpoints = [{:?}]\n", keys.url());
     let policy = |upstream: &Upstream| authenticated_by(upstream, &jwt()).section(&section);
     let world = World::start(StoreKind::Embedded, policy).await;
-    let answer = world.send(with_token(&first.token("alice"))).await;
-    answer.is_fresh(201);
-    world.send(with_token(&second.token("alice"))).await.is_replay_of(&answer);
+    let response = world.send(with_token(&first.token("alice"))).await;
+    response.is_fresh(201);
+    world.send(with_token(&second.token("alice"))).await.is_replay_of(&response);
     assert_eq!(keys.the_run().target, "/keys");
     keys.refuse().await;
     world.gateway.reload(policy(&world.upstream)).await;
-    world.send(with_token(&first.token("alice"))).await.is_replay_of(&answer);
+    world.send(with_token(&first.token("alice"))).await.is_replay_of(&response);
     world.send(with_token(&second.token("bob"))).await.is_fresh(201);
 }
 
@@ -141,9 +141,9 @@ async fn an_unreachable_key_set_gives_503() {
     let section = format!("[upstream.issuer]\nendpoints = [{:?}]\n", keys.url());
     let policy = |upstream: &Upstream| authenticated_by(upstream, &jwt()).section(&section);
     let world = World::start(StoreKind::Embedded, policy).await;
-    let answer = world.send(with_token(&Issuer::new("1").token("alice"))).await;
-    answer.is_problem(503, "auth-unavailable", "same-key");
-    assert!(answer.retry_after_s() >= 1);
+    let response = world.send(with_token(&Issuer::new("1").token("alice"))).await;
+    response.is_problem(503, "auth-unavailable", "same-key");
+    assert!(response.retry_after_s() >= 1);
     assert_eq!(world.upstream.runs(), 0);
 }
 
@@ -243,8 +243,8 @@ async fn authentication_fails_before_the_body_is_read() {
         World::start(StoreKind::Embedded, |upstream| authenticated_by(upstream, &keys)).await;
     let mut client = Connection::to(world.gateway.address()).await;
     client.send_head(&payment(KEY)).await.expect("sent");
-    let answer = client.answer("POST").await.expect("an answer");
-    answer.is_problem(401, "not-authenticated", "same-key");
+    let response = client.response("POST").await.expect("an answer");
+    response.is_problem(401, "not-authenticated", "same-key");
 }
 
 #[tokio::test]
@@ -299,8 +299,8 @@ async fn the_policy_says_which_claim_has_the_audience() {
         (json!({ "aud": null, "client_id": "" }), "an empty one"),
         (json!({ "aud": null, "client_id": { "app": 1 } }), "no text"),
     ] {
-        let answer = pay(claims).await;
-        assert_eq!(answer.status, 401, "{what}: {answer:?}");
+        let response = pay(claims).await;
+        assert_eq!(response.status, 401, "{what}: {response:?}");
     }
     let first = pay(json!({ "aud": null, "client_id": "app" })).await;
     first.is_fresh(201);

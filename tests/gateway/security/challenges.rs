@@ -4,16 +4,16 @@ use std::fs;
 
 use oncegate_test_support::policy::{OPERATION, PAYMENTS};
 use oncegate_test_support::world::{KEY, payment};
-use oncegate_test_support::{Answer, Policy, Reply, Route, StoreKind, Upstream, World};
+use oncegate_test_support::{Policy, Reply, Response, Route, StoreKind, Upstream, World};
 
 use crate::common::authenticated_by;
 
 #[track_caller]
-fn assert_challenges(answer: &Answer, expected: &[&str]) {
-    assert_eq!(answer.status, 401, "{answer:?}");
-    let challenges = answer.headers.all("WWW-Authenticate");
+fn assert_challenges(response: &Response, expected: &[&str]) {
+    assert_eq!(response.status, 401, "{response:?}");
+    let challenges = response.headers.all("WWW-Authenticate");
     let challenges: Vec<_> = challenges.into_iter().map(String::from_utf8_lossy).collect();
-    assert_eq!(challenges, expected, "{answer:?}");
+    assert_eq!(challenges, expected, "{response:?}");
 }
 
 const BEARER: &str = "Bearer realm=\"api\"";

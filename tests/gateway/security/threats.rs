@@ -9,7 +9,7 @@ use oncegate_test_support::upstream::End;
 use oncegate_test_support::wait::until;
 use oncegate_test_support::world::{BODY, KEY, payment, payment_of};
 use oncegate_test_support::{
-    Answer, Gate, Gateway, Policy, Reply, Request, Route, StoreKind, World,
+    Gate, Gateway, Policy, Reply, Request, Response, Route, StoreKind, World,
 };
 
 /// A payments route that is scoped by `X-Api-Key`.
@@ -63,12 +63,12 @@ async fn decompression_stops_at_the_body_limit() {
 }
 
 /// Status, headers and body, without the headers that contain a time.
-fn without_times(answer: &Answer) -> (u16, Vec<(String, Vec<u8>)>, String) {
+fn without_times(response: &Response) -> (u16, Vec<(String, Vec<u8>)>, String) {
     const TIMES: [&str; 3] = ["date", "idempotency-expires", "idempotency-completed"];
     let timeless =
         |(name, _): &&(String, Vec<u8>)| !TIMES.iter().any(|time| name.eq_ignore_ascii_case(time));
-    let headers = answer.headers.0.iter().filter(timeless).cloned().collect();
-    (answer.status, headers, answer.text())
+    let headers = response.headers.0.iter().filter(timeless).cloned().collect();
+    (response.status, headers, response.text())
 }
 
 /// In every state of the owner's key, and with any body.
@@ -92,7 +92,7 @@ async fn another_caller_cannot_tell_a_used_key_from_a_new_one() {
             let nobody = world.send(request.clone()).await;
             let stranger = request.header("X-Api-Key", format!("stranger {number}"));
             let first = world.send(stranger.clone()).await;
-            [nobody, first, world.send(stranger).await].map(|answer| without_times(&answer))
+            [nobody, first, world.send(stranger).await].map(|response| without_times(&response))
         };
         let new = ask("never-used").await;
         assert_eq!((new[0].0, new[1].0), (401, 201));
@@ -116,14 +116,14 @@ async fn guessing_keys_finds_and_takes_nothing() {
         .always(|run| Reply::status(201).body(run.headers.one("X-Api-Key").unwrap_or_default()));
     let pay = async |tenant: &str, keys: std::ops::Range<usize>| {
         let request = |key: usize| payment(key.to_string()).header("X-Api-Key", tenant);
-        let answers = join_all(keys.map(|key| world.send(request(key)))).await;
-        assert!(answers.iter().all(|answer| answer.text() == tenant), "{answers:?}");
-        answers
+        let responses = join_all(keys.map(|key| world.send(request(key)))).await;
+        assert!(responses.iter().all(|response| response.text() == tenant), "{responses:?}");
+        responses
     };
     let first = pay("owner", 0..USED).await;
     for (tenant, keys) in [("guesser", 0..TRIED), ("owner", USED..TRIED)] {
-        for answer in pay(tenant, keys).await {
-            answer.is_fresh(201);
+        for response in pay(tenant, keys).await {
+            response.is_fresh(201);
         }
     }
     for (again, first) in pay("owner", 0..USED).await.iter().zip(&first) {
@@ -169,8 +169,8 @@ async fn client_input_is_in_no_metric_label_and_no_log_line() {
             // The log does show the method, which is always one token.
             (Request::new(&word.to_uppercase(), "/"), 404),
         ] {
-            let answer = world.send(lines(request)).await;
-            assert_eq!(answer.status, status, "{answer:?}");
+            let response = world.send(lines(request)).await;
+            assert_eq!(response.status, status, "{response:?}");
         }
     };
     invent("invented-0").await;

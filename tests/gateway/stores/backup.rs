@@ -3,12 +3,12 @@
 use oncegate_test_support::gateway::Launch;
 use oncegate_test_support::world::payment;
 use oncegate_test_support::{
-    Answer, Connection, Gateway, Policy, Request, Store, StoreKind, Upstream,
+    Connection, Gateway, Policy, Request, Response, Store, StoreKind, Upstream,
 };
 
 use crate::common::ADMIN_TOKEN;
 
-async fn post(gateway: &Gateway, path: &str) -> Answer {
+async fn post(gateway: &Gateway, path: &str) -> Response {
     let mut connection = Connection::to(gateway.admin_address()).await;
     let request = Request::post(path).header("Authorization", format!("Bearer {ADMIN_TOKEN}"));
     connection.exchange(&request).await

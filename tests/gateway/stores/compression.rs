@@ -1,4 +1,4 @@
-//! Large answers are stored compressed, and every gateway of this release replays them.
+//! Large responses are stored compressed, and every gateway of this release replays them.
 
 use oncegate_test_support::gateway::Launch;
 use oncegate_test_support::large::document;
@@ -8,7 +8,7 @@ use oncegate_test_support::{Policy, Reply, Store, Upstream};
 const SEALING: &str = "[sealing]\ncurrent = \"a\"\n[sealing_keys]\n\
                        a = \"0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef\"\n";
 
-/// The size of the record, as a share of the answer's. A gateway that does not compress must replay it.
+/// The size of the record, as a share of the response's. A gateway that does not compress must replay it.
 async fn stored_share(compress: bool, sealing: &str) -> f64 {
     let (upstream, store) = (Upstream::start().await, Store::redis());
     let policy = || Policy::payments(&upstream).section(sealing);
@@ -16,13 +16,13 @@ async fn stored_share(compress: bool, sealing: &str) -> f64 {
         Launch::new(&store, policy()).env("ONCEGATE_STORE__COMPRESS", &compress.to_string())
     };
     let (writer, reader) = tokio::join!(launch(compress).start(), launch(false).start());
-    let answer = document(50_000);
-    upstream.next(Reply::status(201).json(&answer));
+    let response = document(50_000);
+    upstream.next(Reply::status(201).json(&response));
     let first = writer.send(payment(KEY)).await;
-    assert_eq!(first.is_fresh(201).text(), answer);
+    assert_eq!(first.is_fresh(201).text(), response);
     reader.send(payment(KEY)).await.is_replay_of(&first);
     let [record] = &store.records()[..] else { panic!("one record") };
-    store.cli(&["STRLEN", record]).trim().parse::<f64>().expect("a length") / answer.len() as f64
+    store.cli(&["STRLEN", record]).trim().parse::<f64>().expect("a length") / response.len() as f64
 }
 
 #[tokio::test]

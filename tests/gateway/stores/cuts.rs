@@ -1,5 +1,5 @@
 //! The connection to Redis is cut at every byte. The operation runs at most once, and a retry gets
-//! a final answer.
+//! a final response.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use oncegate_test_support::policy::{OPERATION, PAYMENTS};
 use oncegate_test_support::proxy::{Cut, FaultProxy, How, Since, Toward, places};
 use oncegate_test_support::wait::until;
 use oncegate_test_support::world::payment;
-use oncegate_test_support::{Answer, Gateway, Policy, Route, Store, Upstream};
+use oncegate_test_support::{Gateway, Policy, Response, Route, Store, Upstream};
 use tokio::task::{JoinSet, LocalSet};
 
 use crate::common::{CUT_STRIDE, runs_of};
@@ -21,11 +21,11 @@ const GATEWAYS: usize = 6;
 const CUTS: usize = 5;
 
 /// Retries while the key is in progress or the store is unavailable.
-async fn retry_while_unavailable(gateway: &Gateway, key: &str) -> Answer {
+async fn retry_while_unavailable(gateway: &Gateway, key: &str) -> Response {
     until("the key to be settled", async || {
-        let answer = gateway.send(payment(key)).await;
-        let open = answer.status == 503 || answer.outcome() == Some("in-progress");
-        (!open).then_some(answer)
+        let response = gateway.send(payment(key)).await;
+        let open = response.status == 503 || response.outcome() == Some("in-progress");
+        (!open).then_some(response)
     })
     .await
 }
@@ -186,7 +186,7 @@ async fn redis_cut(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn fault_c3_the_answer_to_a_reservation_is_cut() {
+async fn fault_c3_the_response_to_a_reservation_is_cut() {
     redis_cuts("C3.gateway", false, Toward::Client, 1).await;
 }
 
@@ -232,7 +232,7 @@ async fn fault_j10_answers_of_redis_in_single_bytes() {
 /// Redis takes the reservation and does not reply. Either a repeated call finds it, or the client
 /// gets 503 and the key is free again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn fault_c4_a_reservation_without_an_answer_is_given_up() {
+async fn fault_c4_a_reservation_without_a_response_is_given_up() {
     let upstream = Upstream::start().await;
     let mut store = Store::redis();
     let redis = SocketAddr::from(([127, 0, 0, 1], store.server().port()));

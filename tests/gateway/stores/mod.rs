@@ -18,7 +18,7 @@ pub(crate) mod wire;
 
 use oncegate_test_support::wait::until;
 use oncegate_test_support::world::payment;
-use oncegate_test_support::{Answer, Gateway, operator};
+use oncegate_test_support::{Gateway, Response, operator};
 
 /// Waits until `oncegate status` says this about the store.
 async fn until_status(gateway: &Gateway, text: &str) {
@@ -29,9 +29,9 @@ async fn until_status(gateway: &Gateway, text: &str) {
 }
 
 /// Retries a payment while the store is unavailable.
-async fn pay_when_possible(gateway: &Gateway, key: &str) -> Answer {
+async fn pay_when_possible(gateway: &Gateway, key: &str) -> Response {
     until("the store", async || {
-        Some(gateway.send(payment(key)).await).filter(|answer| answer.status != 503)
+        Some(gateway.send(payment(key)).await).filter(|response| response.status != 503)
     })
     .await
 }

@@ -9,7 +9,7 @@ use std::process::Command;
 use oncegate_test_support::gateway::binary;
 use oncegate_test_support::operator::{self, CommandOutput};
 use oncegate_test_support::wait::until;
-use oncegate_test_support::{Answer, Gateway};
+use oncegate_test_support::{Gateway, Response};
 
 /// Runs `oncegate store ARGUMENTS` without blocking the test's upstream.
 fn store(arguments: &[&str]) -> impl Future<Output = CommandOutput> + use<> {
@@ -35,9 +35,12 @@ fn refused(output: &CommandOutput, code: i32, words: &str) {
 }
 
 #[track_caller]
-fn is_moving(answer: &Answer) {
-    answer.is_problem(503, "store-unavailable", "same-key");
-    assert!(answer.text().contains("being moved") && answer.retry_after_s() == 1, "{answer:?}");
+fn is_moving(response: &Response) {
+    response.is_problem(503, "store-unavailable", "same-key");
+    assert!(
+        response.text().contains("being moved") && response.retry_after_s() == 1,
+        "{response:?}"
+    );
 }
 
 async fn until_status_says(gateway: &Gateway, words: &str) {

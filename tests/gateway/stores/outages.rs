@@ -5,7 +5,7 @@ use std::time::Duration;
 use oncegate_test_support::gateway::Launch;
 use oncegate_test_support::wait::until;
 use oncegate_test_support::world::{KEY, payment};
-use oncegate_test_support::{Answer, Gate, Gateway, Policy, Reply, Store, Upstream, World};
+use oncegate_test_support::{Gate, Gateway, Policy, Reply, Response, Store, Upstream, World};
 
 use crate::common::observed;
 
@@ -18,7 +18,7 @@ struct RunningCall {
     store: Store,
     gateway: Gateway,
     gate: Gate,
-    client: tokio::task::JoinHandle<Answer>,
+    client: tokio::task::JoinHandle<Response>,
 }
 
 impl RunningCall {
@@ -41,12 +41,12 @@ impl RunningCall {
         let first = self.client.await.expect("the client lives");
         assert_eq!((first.status, first.text().as_str()), (201, "{\"run\":1}"), "{first:?}");
         let replay = until("the answer to be on record", async || {
-            let answer = self.gateway.send(payment(KEY)).await;
-            let outcome = answer.outcome().unwrap_or("none").to_owned();
+            let response = self.gateway.send(payment(KEY)).await;
+            let outcome = response.outcome().unwrap_or("none").to_owned();
             if outcome == "replayed" {
-                return Some(answer);
+                return Some(response);
             }
-            assert!(by_way_of.contains(&outcome.as_str()), "{answer:?}");
+            assert!(by_way_of.contains(&outcome.as_str()), "{response:?}");
             None
         })
         .await;
@@ -94,12 +94,12 @@ async fn fault_j1_redis_is_killed_between_calls() {
     let (upstream, store) = (Upstream::start().await, Store::durable_redis());
     let gateway = Gateway::start(&store, Policy::payments(&upstream)).await;
     let mut world = World { gateway, upstream, store };
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for round in 0..3 {
         for number in 0..10 {
             let key = format!("\"{round}-{number}\"");
             let first = world.pay(&key).await;
-            answers.push((key, first));
+            responses.push((key, first));
         }
         world.store.server().restart();
         until("the gateway to have its store", async || {
@@ -107,9 +107,9 @@ async fn fault_j1_redis_is_killed_between_calls() {
         })
         .await;
     }
-    for (key, first) in &answers {
+    for (key, first) in &responses {
         world.pay(key).await.is_replay_of(first.is_fresh(201));
     }
-    assert_eq!(world.upstream.runs(), answers.len());
+    assert_eq!(world.upstream.runs(), responses.len());
     println!("observed J1.kill: executions=1 duplicates=0 stuck=0; three restarts, 30 keys");
 }

@@ -6,7 +6,7 @@ use std::process::Command;
 use oncegate_test_support::gateway::Launch;
 use oncegate_test_support::postgres::program;
 use oncegate_test_support::world::{KEY, payment};
-use oncegate_test_support::{Answer, Gateway, Policy, Store, StoreKind, Upstream, operator};
+use oncegate_test_support::{Gateway, Policy, Response, Store, StoreKind, Upstream, operator};
 use tempfile::TempDir;
 
 use super::{pay_when_possible, until_next_heartbeat, until_status};
@@ -19,7 +19,7 @@ struct Site {
     kind: StoreKind,
     store: Store,
     upstream: Upstream,
-    first: Answer,
+    first: Response,
     backups: TempDir,
 }
 

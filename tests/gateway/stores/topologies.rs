@@ -65,21 +65,21 @@ async fn a_repeated_erasure_succeeds_only_when_the_replica_has_it() {
 }
 
 /// Retries until the store is available.
-async fn pay_when_available(gateway: &Gateway, key: &str) -> oncegate_test_support::Answer {
+async fn pay_when_available(gateway: &Gateway, key: &str) -> oncegate_test_support::Response {
     until("the gateway to find its store again", async || {
-        let answer = gateway.send(payment(key)).await;
-        if answer.status == 503 {
-            answer.is_problem(503, "store-unavailable", "same-key");
+        let response = gateway.send(payment(key)).await;
+        if response.status == 503 {
+            response.is_problem(503, "store-unavailable", "same-key");
             return None;
         }
         // The reservation of a refused attempt is released a moment later.
-        (answer.outcome() != Some("in-progress")).then_some(answer)
+        (response.outcome() != Some("in-progress")).then_some(response)
     })
     .await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn behind_sentinels_an_answer_outlives_the_primary_that_took_it() {
+async fn behind_sentinels_a_response_outlives_the_primary_that_took_it() {
     let mut setup = RedisSentinel::start();
     let upstream = Upstream::start().await;
     let launch = Launch::on_url(&setup.url(), Policy::payments(&upstream));
@@ -99,7 +99,7 @@ async fn behind_sentinels_an_answer_outlives_the_primary_that_took_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn on_a_cluster_an_answer_outlives_the_primary_that_took_it() {
+async fn on_a_cluster_a_response_outlives_the_primary_that_took_it() {
     let mut cluster = RedisCluster::builder().node_timeout(Duration::from_millis(1500)).start();
     let upstream = Upstream::start().await;
     let launch = Launch::on_url(&cluster.url(), Policy::payments(&upstream));
@@ -146,8 +146,12 @@ async fn too_few_replicas_count_as_a_store_error_for_on_store_error() {
     let gateway = with_replicas(Launch::on_url(&server.url(), policy), 1).start().await;
     // Concurrently: each request waits for replicas, and the warning may be repeated after a
     // second.
-    for answer in join_all((0..5).map(|n| gateway.send(payment(format!("\"{n}\""))))).await {
-        assert_eq!((answer.status, answer.outcome()), (201, Some("unprotected")), "{answer:?}");
+    for response in join_all((0..5).map(|n| gateway.send(payment(format!("\"{n}\""))))).await {
+        assert_eq!(
+            (response.status, response.outcome()),
+            (201, Some("unprotected")),
+            "{response:?}"
+        );
     }
     let metrics = gateway.metrics().await;
     assert_eq!(metrics.sum("oncegate_unprotected_total", &[("reason", "store-error")]), 5);
@@ -171,8 +175,8 @@ async fn a_response_that_is_not_replicated_is_marked_not_stored() {
     upstream.until_runs(1).await;
     replica.hold_back();
     gate.open();
-    let answer = call.await.expect("the client lives");
-    assert_eq!((answer.status, answer.outcome()), (201, Some("not-stored")), "{answer:?}");
+    let response = call.await.expect("the client lives");
+    assert_eq!((response.status, response.outcome()), (201, Some("not-stored")), "{response:?}");
     // The record is safe as soon as the replica has it.
     replica.catch_up();
     until("the replica to have the record", async || (replica.records().len() == 1).then_some(()))

@@ -63,8 +63,8 @@ async fn a_first_execution_costs_two_commands_and_a_replay_one() {
 async fn pay_all(gateway: &Gateway, outcome: &str) {
     let mut connection = gateway.connect().await;
     for number in 0..REQUESTS {
-        let answer = connection.exchange(&payment(format!("\"n-{number}\""))).await;
-        assert_eq!((answer.status, answer.outcome()), (201, Some(outcome)), "{answer:?}");
+        let response = connection.exchange(&payment(format!("\"n-{number}\""))).await;
+        assert_eq!((response.status, response.outcome()), (201, Some(outcome)), "{response:?}");
     }
 }
 

@@ -46,7 +46,7 @@ async fn a_stream_whose_end_http_shows_is_whole_without_a_last_line_break() {
         }
         let request = world.request(route);
         let (reader, call) = world.execute(Http1, &request).await;
-        call.answer(200, &[EVENTS], "data: [DONE]").await;
+        call.respond(200, &[EVENTS], "data: [DONE]").await;
         let first = reader.finish().await;
         world.retry(&request).await.is_replay_of(&first);
     }

@@ -43,7 +43,7 @@ case!(on all,
     }
 );
 
-/// An answer that breaks shows which it is: a stream has sent its head, and any other answer gives 502.
+/// A response that breaks shows which it is: a stream has sent its head, and any other response gives 502.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_type_or_the_route_decides_what_is_a_stream() {
     let routes = [
@@ -99,7 +99,7 @@ case!(on all,
         for (route, version) in [("http1", Http1), ("http2", Http1), ("http2", Http2)] {
             let request = world.request(route);
             let (reader, call) = world.execute(version, &request).await;
-            call.answer(200, &[EVENTS], [ONE, TWO].concat()).await;
+            call.respond(200, &[EVENTS], [ONE, TWO].concat()).await;
             let first = reader.finish().await;
             assert_eq!(first.text(), [ONE, TWO].concat());
             world.retry(&request).await.is_replay_of(first.is_fresh(200));

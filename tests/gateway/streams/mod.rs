@@ -1,4 +1,4 @@
-//! Streamed answers on guarded routes: how they flow, how they end, and what a retry gets afterwards.
+//! Streamed responses on guarded routes: how they flow, how they end, and what a retry gets afterwards.
 //!
 //! Some tests name their store, because a running stream is in the gateway. `store` pauses and watches Redis.
 

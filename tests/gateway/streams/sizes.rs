@@ -1,4 +1,4 @@
-//! Streams that are larger than `max_answer`, or than the memory for answers.
+//! Streams that are larger than `max_answer`, or than the memory for responses.
 
 use std::time::Duration;
 

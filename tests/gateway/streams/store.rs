@@ -30,7 +30,7 @@ async fn the_end_of_a_stream_waits_for_a_slow_store() {
         let request = world.request("chat");
         let (reader, mut call) = world.execute(version, &request).await;
         if has_length {
-            call.answer(200, &[EVENTS], ONE).await;
+            call.respond(200, &[EVENTS], ONE).await;
         } else {
             call.head(200, &[EVENTS]).await;
             call.send(ONE).await;
@@ -69,8 +69,8 @@ async fn a_stream_whose_record_cannot_be_stored_is_broken_off() {
     Protocol::Grpc.end(grpc_call, 0).await;
 
     assert_eq!(reader.broken().await.text(), [ONE, TWO].concat());
-    if let Ok(answer) = grpc_reader.try_finish().await {
-        assert_ne!(Protocol::Grpc.status(&answer).0, 0);
+    if let Ok(response) = grpc_reader.try_finish().await {
+        assert_ne!(Protocol::Grpc.status(&response).0, 0);
     }
     world.store.server().resume();
     let replay = world.settled(&events).await;
@@ -79,7 +79,7 @@ async fn a_stream_whose_record_cannot_be_stored_is_broken_off() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stream_that_nobody_joins_costs_the_commands_of_any_other_answer() {
+async fn a_stream_that_nobody_joins_costs_the_commands_of_any_other_response() {
     let mut world = LiveWorld::empty(StoreKind::Redis).await;
     let route = LiveWorld::route("chat").set("in_flight", "{ wait = \"30s\" }");
     let policy = world.policy(&[route.set("lease", "\"1h\"")]);

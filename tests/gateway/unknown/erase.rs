@@ -69,13 +69,13 @@ async fn one_caller_is_erased(kind: StoreKind, is_sealed: bool) {
 }
 
 case!(on all,
-    async fn the_answers_of_one_caller_are_erased_and_stay_done(store) {
+    async fn the_responses_of_one_caller_are_erased_and_stay_done(store) {
         one_caller_is_erased(store, false).await;
     }
 );
 
 case!(on all,
-    async fn sealed_answers_are_erased(store) {
+    async fn sealed_responses_are_erased(store) {
         one_caller_is_erased(store, true).await;
     }
 );
@@ -90,12 +90,12 @@ case!(on all,
         let early = erase(&shop, &["--scope", ANA]);
         assert!(early.code == Some(3) && early.out.contains("Still running: 1."), "{early:?}");
         gate.open();
-        let answer = running.await.expect("the client lives");
+        let response = running.await.expect("the client lives");
 
         std::fs::remove_file(shop.audit_path()).expect("removed");
         std::fs::create_dir(shop.audit_path()).expect("in the way");
         assert_eq!(erase(&shop, &["--scope", ANA]).code, Some(1));
-        shop.gateway.send(pay(ANA, "slow")).await.is_replay_of(&answer);
+        shop.gateway.send(pay(ANA, "slow")).await.is_replay_of(&response);
         std::fs::remove_dir(shop.audit_path()).expect("removed");
         assert_ends(&erase(&shop, &["--scope", ANA]), "erased: 1 answers, 0 kept keys");
     }
@@ -177,7 +177,7 @@ case!(on all,
 );
 
 case!(on all,
-    async fn an_operation_with_another_scope_is_not_covered_while_it_has_answers(store) {
+    async fn an_operation_with_another_scope_is_not_covered_while_it_has_responses(store) {
         let shop = Shop::start(store, payments().scope_header("X-Account")).await;
         shop.gateway.send(request(REFUNDS, ANA, "refund")).await.is_fresh(201);
         let identity = the_record(&shop);
@@ -217,16 +217,16 @@ case!(on redis because "it uses commands of Redis",
         assert_incomplete(&by_scope, "Responses without a label: 300.");
         let copy = format!("{:064x}", 7);
         assert_refused(&erase(&shop, &["--like", &copy]), "must be a record with a label");
-        let has_answer = || shop.store.cli(&["GET", &format!("test:{{{copy}}}")]).contains("canary");
-        assert!(has_answer());
+        let has_response = || shop.store.cli(&["GET", &format!("test:{{{copy}}}")]).contains("canary");
+        assert!(has_response());
         assert_ends(&erase(&shop, &["--unlabelled"]), "erased: 300 answers, 0 kept keys");
-        assert!(!has_answer());
+        assert!(!has_response());
         shop.gateway.send(pay(BOB, "paid")).await.is_replay_of(&labelled);
     }
 );
 
 case!(on all,
-    async fn the_answers_of_a_removed_route_are_named_as_not_covered(store) {
+    async fn the_responses_of_a_removed_route_are_named_as_not_covered(store) {
         let shop = Shop::start(store, payments().scope_header("X-Account")).await;
         shop.gateway.send(pay(ANA, "paid").header("X-Account", "7")).await.is_fresh(201);
         let identity = the_record(&shop);

@@ -10,8 +10,8 @@ use serde_json::Value;
 use super::make_unknown;
 
 async fn latest_decision(gateway: &Gateway) -> Value {
-    let answer = gateway.ask("/decisions?limit=1").await;
-    serde_json::from_slice::<Value>(&answer.body).expect("JSON")["decisions"][0].take()
+    let response = gateway.ask("/decisions?limit=1").await;
+    serde_json::from_slice::<Value>(&response.body).expect("JSON")["decisions"][0].take()
 }
 
 fn text(value: &Value) -> &str {

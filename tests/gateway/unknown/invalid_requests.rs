@@ -4,14 +4,14 @@ use oncegate_test_support::policy::{OPERATION, PAYMENTS};
 use oncegate_test_support::upstream::End;
 use oncegate_test_support::world::{KEY, payment};
 use oncegate_test_support::{
-    Answer, Gateway, Policy, Reply, Request, Route, Store, StoreKind, Upstream, World,
+    Gateway, Policy, Reply, Request, Response, Route, Store, StoreKind, Upstream, World,
 };
 use serde_json::Value;
 
 use super::{assert_invalid, make_unknown};
 
-fn body_of(answer: &Answer) -> Value {
-    serde_json::from_slice(&answer.body).unwrap_or_else(|error| panic!("{error}: {answer:?}"))
+fn body_of(response: &Response) -> Value {
+    serde_json::from_slice(&response.body).unwrap_or_else(|error| panic!("{error}: {response:?}"))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -20,7 +20,8 @@ async fn a_resolution_is_read_strictly_and_every_error_names_its_field() {
     let World { gateway, upstream, .. } = &world;
     make_unknown(gateway, upstream, KEY).await;
     let identity = gateway.the_unknown_key().await;
-    let answer = |answer: &str| format!(r#"{{"outcome":"completed","by":"a","answer":{answer}}}"#);
+    let response =
+        |response: &str| format!(r#"{{"outcome":"completed","by":"a","answer":{response}}}"#);
     for (resolution, field, rule) in [
         ("", "body", "EOF"),
         ("[]", "body", "expected an object"),
@@ -55,7 +56,7 @@ async fn a_resolution_is_read_strictly_and_every_error_names_its_field() {
         (r#"{"status":201,"headers":[["Set-Cookie","a"]]}"#, "answer.headers[0]", "leaves out"),
         (r#"{"status":201,"trailers":[]}"#, "answer.trailers", "unknown field `trailers`"),
     ] {
-        assert_invalid(gateway, &identity, &answer(given), field, rule).await;
+        assert_invalid(gateway, &identity, &response(given), field, rule).await;
     }
     let several = r#"{"outcome":"completed","by":"","note":"","answer":{"status":1}}"#;
     let all = gateway.resolve(&identity, several).await.has_code(400, "invalid");
@@ -70,13 +71,17 @@ async fn a_resolution_is_read_strictly_and_every_error_names_its_field() {
     let huge = format!(r#"{{"outcome":"never-happened","by":"{}"}}"#, "a".repeat(3 << 20));
     gateway.resolve(&identity, &huge).await.has_code(413, "body-too-large");
     for bad in ["/keys/ab", "/keys/..", &format!("/keys/{}", "zz".repeat(32))] {
-        let answer = gateway.ask(bad).await;
-        assert_eq!(answer.has_code(400, "invalid")["errors"][0]["field"], "identity", "{bad}");
+        let response = gateway.ask(bad).await;
+        assert_eq!(response.has_code(400, "invalid")["errors"][0]["field"], "identity", "{bad}");
     }
     for bad in ["state=lost", "limit=0", "limit=1001", "limit=x", "colour=red"] {
-        let answer = gateway.ask(&format!("/keys?{bad}")).await;
+        let response = gateway.ask(&format!("/keys?{bad}")).await;
         let field = bad.split('=').next();
-        assert_eq!(answer.has_code(400, "invalid")["errors"][0]["field"].as_str(), field, "{bad}");
+        assert_eq!(
+            response.has_code(400, "invalid")["errors"][0]["field"].as_str(),
+            field,
+            "{bad}"
+        );
     }
     // Nothing has changed.
     gateway.send(payment(KEY)).await.is_unknown();

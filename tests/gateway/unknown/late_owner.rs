@@ -5,7 +5,7 @@ use std::time::Duration;
 use oncegate_test_support::operator::keys;
 use oncegate_test_support::upstream::End;
 use oncegate_test_support::wait::until;
-use oncegate_test_support::{Answer, Gate, Gateway, Reply, StoreKind, case};
+use oncegate_test_support::{Gate, Gateway, Reply, Response, StoreKind, case};
 use tokio::task::JoinHandle;
 
 use super::shop::{ANA, Shop, assert_ends, pay, payments, policy};
@@ -17,7 +17,7 @@ struct Stalled {
     shop: Shop,
     owner: Gateway,
     gate: Gate,
-    client: JoinHandle<Answer>,
+    client: JoinHandle<Response>,
 }
 
 impl Stalled {
@@ -41,9 +41,9 @@ impl Stalled {
         assert_eq!(resolved.status, 200, "{resolved:?}");
     }
 
-    /// Lets the owner renew its lease twice, and then end. Returns its answer, and asserts which violation
+    /// Lets the owner renew its lease twice, and then end. Returns its response, and asserts which violation
     /// it has counted.
-    async fn end(self, violation: Option<&str>) -> (Shop, Answer) {
+    async fn end(self, violation: Option<&str>) -> (Shop, Response) {
         self.owner.resume();
         let renewals = async || {
             let name = "oncegate_store_command_duration_seconds_count";
@@ -52,22 +52,22 @@ impl Stalled {
         let before = renewals().await;
         until("two renewals", async || (renewals().await >= before + 2).then_some(())).await;
         self.gate.open();
-        let answer = self.client.await.expect("the client lives");
+        let response = self.client.await.expect("the client lives");
         let metrics = self.owner.metrics().await;
         for reason in ["superseded", "restored", "reasserted"] {
             let count = metrics.sum("oncegate_violations_total", &[("reason", reason)]);
             assert_eq!(count > 0, violation == Some(reason), "{reason}: {}", self.owner.log());
         }
-        (self.shop, answer)
+        (self.shop, response)
     }
 }
 
 case!(on shared because "it needs two gateways",
-    async fn the_real_answer_follows_a_resolution_as_completed_without_an_alert(store) {
+    async fn the_real_response_follows_a_resolution_as_completed_without_an_alert(store) {
         let stalled = Stalled::start(store, Reply::counted(1)).await;
         stalled.resolve("completed").await;
-        let (shop, answer) = stalled.end(None).await;
-        shop.gateway.send(pay(ANA, KEY)).await.is_replay_of(answer.is_fresh(201));
+        let (shop, response) = stalled.end(None).await;
+        shop.gateway.send(pay(ANA, KEY)).await.is_replay_of(response.is_fresh(201));
     }
 );
 
@@ -94,11 +94,11 @@ case!(on shared because "it needs two gateways",
 );
 
 case!(on shared because "it needs two gateways",
-    async fn a_wrongly_freed_key_gets_its_answer_and_does_not_run_again(store) {
+    async fn a_wrongly_freed_key_gets_its_response_and_does_not_run_again(store) {
         let stalled = Stalled::start(store, Reply::counted(1)).await;
         stalled.resolve("never-happened").await;
-        let (shop, answer) = stalled.end(None).await;
-        shop.gateway.send(pay(ANA, KEY)).await.is_replay_of(answer.is_fresh(201));
+        let (shop, response) = stalled.end(None).await;
+        shop.gateway.send(pay(ANA, KEY)).await.is_replay_of(response.is_fresh(201));
     }
 );
 
@@ -113,7 +113,7 @@ case!(on redis because "it uses commands of Redis",
 );
 
 case!(on shared because "it needs two gateways",
-    async fn an_answer_that_comes_after_the_erasure_is_not_stored(store) {
+    async fn a_response_that_comes_after_the_erasure_is_not_stored(store) {
         let erase = ["--scope", ANA, "--apply", "--by", "dpo"];
         let stalled = Stalled::start(store, Reply::counted(1)).await;
         stalled.resolve("completed").await;
@@ -131,7 +131,7 @@ case!(on shared because "it needs two gateways",
 );
 
 case!(on shared because "it needs two gateways",
-    async fn an_answer_that_is_stored_after_a_long_pause_leaves_the_totals(store) {
+    async fn a_response_that_is_stored_after_a_long_pause_leaves_the_totals(store) {
         let Stalled { shop, owner, gate, client } =
             Stalled::start(store, Reply::counted(1)).await;
         let total = || keys(&shop.gateway, "unknown", &["--json"]).json()["total"].clone();

@@ -14,7 +14,7 @@ use super::shop::{
     ANA, REFUNDS, Shop, assert_ends, assert_refused, pay, payments, policy, request,
 };
 
-async fn post(shop: &Shop, keys: &Value) -> oncegate_test_support::Answer {
+async fn post(shop: &Shop, keys: &Value) -> oncegate_test_support::Response {
     let body = json!({ "keys": keys, "outcome": "never-happened", "by": "ana" });
     shop.gateway.admin(&Request::post("/keys/resolve").json(&body.to_string())).await
 }
@@ -79,9 +79,9 @@ case!(on all,
         std::fs::remove_dir(shop.audit_path()).expect("removed");
         assert_eq!(shop.gateway.unknown_keys().await.len(), 2);
 
-        let answer: Value = serde_json::from_slice(&post(&shop, &json!(seen)).await.body).expect("JSON");
-        let results: Vec<&Value> = (0..4).map(|n| &answer["results"][n]["result"]).collect();
-        assert_eq!(results, ["moved-on", "resolved", "moved-on", "no-record"], "{answer}");
+        let response: Value = serde_json::from_slice(&post(&shop, &json!(seen)).await.body).expect("JSON");
+        let results: Vec<&Value> = (0..4).map(|n| &response["results"][n]["result"]).collect();
+        assert_eq!(results, ["moved-on", "resolved", "moved-on", "no-record"], "{response}");
         assert_eq!(shop.audited("resolve").iter().map(named).collect::<Vec<_>>(), [seen[1].clone()]);
         assert_eq!(shop.gateway.the_unknown_key().await, seen[0]["identity"]);
     }
@@ -93,8 +93,8 @@ case!(on all,
         let shop = Shop::start(store, payments()).await;
         shop.lose(pay(ANA, "lost")).await;
         let post = async |path: &str, body: Value| {
-            let answer = shop.gateway.admin(&Request::post(path).json(&body.to_string())).await;
-            serde_json::from_slice::<Value>(&answer.body).expect("JSON")
+            let response = shop.gateway.admin(&Request::post(path).json(&body.to_string())).await;
+            serde_json::from_slice::<Value>(&response.body).expect("JSON")
         };
         let record = post("/keys/labels", json!({ "state": "unknown" })).await["records"][0].take();
         let result = async |key_digest: &Value, since: &str, after_ms: Option<u64>| {

@@ -57,8 +57,8 @@ async fn assert_invalid(
     field: &str,
     rule: &str,
 ) {
-    let answer = gateway.resolve(identity, resolution).await;
-    let problem = answer.has_code(400, "invalid");
+    let response = gateway.resolve(identity, resolution).await;
+    let problem = response.has_code(400, "invalid");
     let errors = problem["errors"].as_array().expect("a list");
     let named = |error: &Value| {
         error["field"] == field && error["rule"].as_str().is_some_and(|text| text.contains(rule))

@@ -9,14 +9,14 @@ use oncegate_test_support::upstream::{End, Execution};
 use oncegate_test_support::wait::until;
 use oncegate_test_support::world::{KEY, payment, retry_until_finished};
 use oncegate_test_support::{
-    Answer, Gate, Gateway, Policy, Reply, Route, Store, StoreKind, Upstream, World, case,
+    Gate, Gateway, Policy, Reply, Response, Route, Store, StoreKind, Upstream, World, case,
 };
 
 use crate::common::utc;
 
 /// The upstream's response to a probe for a key that it has executed.
 pub(super) const SUCCEEDED: &str = "{\"id\":7,\"status\":\"succeeded\"}";
-/// A key that [`answer_probes`] always finds.
+/// A key that [`respond_to_probes`] always finds.
 pub(super) const CONTROL: &str = "control";
 
 /// The `probe` setting. Unless `more` overrides it, only retries cause a probe, and its result
@@ -49,7 +49,7 @@ pub(super) fn policy(upstream: &Upstream, more: &str) -> Policy {
 }
 
 /// Answers probes with `reply`. Every other request is executed and counted.
-pub(super) fn answer_probes(
+pub(super) fn respond_to_probes(
     upstream: &Upstream,
     reply: impl Fn(&Execution) -> Reply + Send + Sync + 'static,
 ) {
@@ -69,7 +69,7 @@ pub(super) fn runs(upstream: &Upstream) -> usize {
     upstream.executions().iter().filter(|execution| execution.method == "POST").count()
 }
 
-pub(super) async fn lose_an_answer(gateway: &Gateway, upstream: &Upstream, key: &str) {
+pub(super) async fn lose_a_response(gateway: &Gateway, upstream: &Upstream, key: &str) {
     upstream.next(Reply::nothing(End::Reset));
     gateway.send(payment(key)).await.is_ambiguous_failure();
 }
@@ -84,9 +84,9 @@ pub(super) async fn probe_count(gateway: &Gateway, result: &str) -> u64 {
 }
 
 #[track_caller]
-fn assert_probe_replayed(answer: &Answer) {
-    assert_eq!((answer.status, answer.outcome()), (200, Some("replayed")), "{answer:?}");
-    assert_eq!(answer.text(), SUCCEEDED);
+fn assert_probe_replayed(response: &Response) {
+    assert_eq!((response.status, response.outcome()), (200, Some("replayed")), "{response:?}");
+    assert_eq!(response.text(), SUCCEEDED);
 }
 
 case!(on all,
@@ -95,12 +95,12 @@ case!(on all,
         let directory = tempfile::tempdir().expect("a directory");
         let audit = directory.path().join("audit.jsonl");
         let (upstream, store) = (Upstream::start().await, Store::start(store));
-        answer_probes(&upstream, |_| Reply::status(200).json(SUCCEEDED));
+        respond_to_probes(&upstream, |_| Reply::status(200).json(SUCCEEDED));
         let gateway = Launch::new(&store, policy(&upstream, ""))
             .env("ONCEGATE_ADMIN__AUDIT_LOG", &audit.display().to_string())
             .start()
             .await;
-        lose_an_answer(&gateway, &upstream, KEY).await;
+        lose_a_response(&gateway, &upstream, KEY).await;
         assert_eq!(probes(&upstream).len(), 0, "with no tries in the background");
         assert_probe_replayed(&gateway.send(payment(KEY)).await);
         assert_probe_replayed(&gateway.send(payment(KEY)).await);
@@ -122,9 +122,9 @@ case!(on all,
     async fn fault_e3_a_probe_finds_that_nothing_happened_and_the_retry_runs(store) {
         let world = World::start(store, |upstream| policy(upstream, "")).await;
         let World { gateway, upstream, .. } = &world;
-        answer_probes(upstream, |_| Reply::status(404));
+        respond_to_probes(upstream, |_| Reply::status(404));
         succeed_once(gateway).await;
-        lose_an_answer(gateway, upstream, KEY).await;
+        lose_a_response(gateway, upstream, KEY).await;
         let retry = gateway.send(payment(KEY)).await;
         retry.is_fresh(201);
         gateway.send(payment(KEY)).await.is_replay_of(&retry);
@@ -138,7 +138,7 @@ case!(on all,
     async fn fault_f3_an_inconclusive_probe_leaves_the_key_unknown(store) {
         let world = World::start(store, |upstream| policy(upstream, "")).await;
         let World { gateway, upstream, .. } = &world;
-        lose_an_answer(gateway, upstream, KEY).await;
+        lose_a_response(gateway, upstream, KEY).await;
         for useless in [
             Reply::status(200).json("{\"status\":\"pending\"}"),
             Reply::status(200).body("succeeded"),
@@ -149,7 +149,7 @@ case!(on all,
             Reply::status(200).json(SUCCEEDED).cut_after(60, End::Reset),
         ] {
             let before = probes(upstream).len();
-            answer_probes(upstream, move |_| useless.clone());
+            respond_to_probes(upstream, move |_| useless.clone());
             until("the next probe", async || {
                 let retry = gateway.send(payment(KEY)).await;
                 retry.is_unknown();
@@ -169,11 +169,11 @@ case!(on all,
         let world = World::start(store, |upstream| policy(upstream, more)).await;
         let World { gateway, upstream, .. } = &world;
         // The upstream needs a while to know the result.
-        answer_probes(upstream, |execution| match execution.run {
+        respond_to_probes(upstream, |execution| match execution.run {
             ..4 => Reply::status(200).json("{\"status\":\"pending\"}"),
             _ => Reply::status(200).json(SUCCEEDED),
         });
-        lose_an_answer(gateway, upstream, KEY).await;
+        lose_a_response(gateway, upstream, KEY).await;
         until("the key to be settled", async || {
             gateway.unknown_keys().await.is_empty().then_some(())
         })
@@ -189,29 +189,29 @@ case!(on all,
     /// The probe works when the upstream is back.
     async fn fault_e1_an_upstream_that_is_away_leaves_the_key_unknown(store) {
         let mut world = World::start(store, |upstream| policy(upstream, "")).await;
-        answer_probes(&world.upstream, |_| Reply::status(200).json(SUCCEEDED));
-        lose_an_answer(&world.gateway, &world.upstream, KEY).await;
+        respond_to_probes(&world.upstream, |_| Reply::status(200).json(SUCCEEDED));
+        lose_a_response(&world.gateway, &world.upstream, KEY).await;
         world.upstream.refuse().await;
         world.pay(KEY).await.is_unknown();
         assert_eq!(probe_count(&world.gateway, "no-answer").await, 1);
         world.upstream.open();
-        let answer = until("the next probe", async || {
-            let answer = world.pay(KEY).await;
-            (answer.outcome() == Some("replayed")).then_some(answer)
+        let response = until("the next probe", async || {
+            let response = world.pay(KEY).await;
+            (response.outcome() == Some("replayed")).then_some(response)
         })
         .await;
-        assert_probe_replayed(&answer);
+        assert_probe_replayed(&response);
         assert_eq!(runs(&world.upstream), 1);
     }
 );
 
 case!(on all,
-    async fn with_answer_none_a_retry_gets_answer_not_kept(store) {
+    async fn with_response_none_a_retry_gets_answer_not_kept(store) {
         let more = "answer = \"none\"";
         let world = World::start(store, |upstream| policy(upstream, more)).await;
         let World { gateway, upstream, .. } = &world;
-        answer_probes(upstream, |_| Reply::status(200).json(SUCCEEDED));
-        lose_an_answer(gateway, upstream, KEY).await;
+        respond_to_probes(upstream, |_| Reply::status(200).json(SUCCEEDED));
+        lose_a_response(gateway, upstream, KEY).await;
         for _ in 0..2 {
             let retry = gateway.send(payment(KEY)).await;
             retry.is_problem(409, "answer-not-kept", "never");
@@ -226,14 +226,14 @@ async fn background_tries_are_bounded() {
     let more = "tries = 3, pause = \"10ms\"";
     let world = World::start(StoreKind::Embedded, |upstream| policy(upstream, more)).await;
     let World { gateway, upstream, .. } = &world;
-    answer_probes(upstream, |_| Reply::status(200).json("{\"status\":\"pending\"}"));
-    lose_an_answer(gateway, upstream, "\"first\"").await;
+    respond_to_probes(upstream, |_| Reply::status(200).json("{\"status\":\"pending\"}"));
+    lose_a_response(gateway, upstream, "\"first\"").await;
     let about =
         |key: &str| probes(upstream).iter().filter(|request| request.target.ends_with(key)).count();
     until("the tries to be over", async || (about("first") >= 3).then_some(())).await;
     // The three tries of another key take as long as one or two more tries of the first key would.
     for later in ["second", "third"] {
-        lose_an_answer(gateway, upstream, &format!("{later:?}")).await;
+        lose_a_response(gateway, upstream, &format!("{later:?}")).await;
         until("its tries to be over", async || (about(later) >= 3).then_some(())).await;
     }
     assert_eq!(about("first"), 3);
@@ -247,12 +247,12 @@ case!(on all,
         let upstream = Upstream::start().await;
         let store = Store::start(store);
         let gateway = Gateway::start(&store, policy(&upstream, more)).await;
-        answer_probes(&upstream, |_| Reply::status(404).held_by(&Gate::new()));
-        lose_an_answer(&gateway, &upstream, KEY).await;
+        respond_to_probes(&upstream, |_| Reply::status(404).held_by(&Gate::new()));
+        lose_a_response(&gateway, &upstream, KEY).await;
         upstream.until_runs(2).await;
         let slow = "tries = 9, pause = \"5m\"";
         gateway.reload(policy(&upstream, slow)).await;
-        lose_an_answer(&gateway, &upstream, "\"another\"").await;
+        lose_a_response(&gateway, &upstream, "\"another\"").await;
         let begun = Instant::now();
         let status = gateway.terminate().await;
         assert!(status.success(), "{status}");
@@ -266,7 +266,7 @@ case!(on all,
 case!(on all,
     /// "Never happened" refers to the reservation that was probed. It cannot release a later one,
     /// even if that is unknown too.
-    async fn fault_i7_a_late_answer_does_not_free_a_later_reservation(store) {
+    async fn fault_i7_a_late_response_does_not_free_a_later_reservation(store) {
         let world = World::start(store, |upstream| {
             let route = route("tries = 1, timeout = \"20s\"")
                 .set("on_unknown", "\"retry\"")
@@ -305,19 +305,19 @@ case!(on all,
         let more = "timeout = \"1s\"";
         let world = World::start(store, |upstream| policy(upstream, more)).await;
         let World { gateway, upstream, .. } = &world;
-        answer_probes(upstream, |execution| match execution.run {
+        respond_to_probes(upstream, |execution| match execution.run {
             2 => Reply::status(200).json(SUCCEEDED).held_by(&Gate::new()),
             _ => Reply::status(200).json(SUCCEEDED),
         });
-        lose_an_answer(gateway, upstream, KEY).await;
+        lose_a_response(gateway, upstream, KEY).await;
         let retries: Vec<_> = (0..20).map(|_| gateway.spawn_send(payment(KEY))).collect();
         let (mut unknown, mut replayed) = (0, 0);
         for retry in retries {
-            let answer = retry.await.expect("the client lives");
-            match answer.outcome() {
+            let response = retry.await.expect("the client lives");
+            match response.outcome() {
                 Some("unknown") => unknown += 1,
                 Some("replayed") => replayed += 1,
-                _ => panic!("{answer:?}"),
+                _ => panic!("{response:?}"),
             }
         }
         assert_eq!(unknown + replayed, 20);
@@ -335,18 +335,18 @@ case!(on all,
         let more = "after = \"1h\"";
         let world = World::start(store, |upstream| policy(upstream, more)).await;
         let World { gateway, upstream, .. } = &world;
-        answer_probes(upstream, |_| Reply::status(404));
-        lose_an_answer(gateway, upstream, KEY).await;
+        respond_to_probes(upstream, |_| Reply::status(404));
+        lose_a_response(gateway, upstream, KEY).await;
         gateway.send(payment(KEY)).await.is_unknown();
         assert_eq!(probe_count(gateway, "too-early").await, 1);
         assert_eq!(runs(upstream), 1);
-        answer_probes(upstream, |_| Reply::status(200).json(SUCCEEDED));
-        let answer = until("the next probe", async || {
-            let answer = gateway.send(payment(KEY)).await;
-            (answer.outcome() == Some("replayed")).then_some(answer)
+        respond_to_probes(upstream, |_| Reply::status(200).json(SUCCEEDED));
+        let response = until("the next probe", async || {
+            let response = gateway.send(payment(KEY)).await;
+            (response.outcome() == Some("replayed")).then_some(response)
         })
         .await;
-        assert_probe_replayed(&answer);
+        assert_probe_replayed(&response);
         assert_eq!(runs(upstream), 1);
     }
 );
@@ -356,9 +356,9 @@ case!(on all,
         let more = "tries = 2, pause = \"10ms\", after = \"400ms\"";
         let world = World::start(store, |upstream| policy(upstream, more)).await;
         let World { gateway, upstream, .. } = &world;
-        answer_probes(upstream, |_| Reply::status(404));
+        respond_to_probes(upstream, |_| Reply::status(404));
         succeed_once(gateway).await;
-        lose_an_answer(gateway, upstream, KEY).await;
+        lose_a_response(gateway, upstream, KEY).await;
         // The result is counted after the key is freed.
         until("the last try to be counted", async || {
             (probe_count(gateway, "never-happened").await > 0).then_some(())
@@ -379,15 +379,15 @@ case!(on shared because "it needs two gateways",
         };
         let world = World::start(store, policy).await;
         let World { upstream, .. } = &world;
-        answer_probes(upstream, |_| Reply::status(200).json(SUCCEEDED));
+        respond_to_probes(upstream, |_| Reply::status(200).json(SUCCEEDED));
         upstream.next(Reply::counted(1).held_by(&Gate::new()));
         let mut client = world.gateway.connect().await;
         client.send(&payment(KEY)).await.expect("sent");
         upstream.until_runs(1).await;
         let other = Gateway::start(&world.store, policy(upstream)).await;
         world.gateway.kill();
-        let answer = retry_until_finished(&other, KEY).await;
-        assert_probe_replayed(&answer);
+        let response = retry_until_finished(&other, KEY).await;
+        assert_probe_replayed(&response);
         assert_eq!(runs(&world.upstream), 1);
     }
 );
@@ -400,12 +400,12 @@ case!(on all,
         })
         .await;
         let World { gateway, upstream, .. } = &world;
-        answer_probes(upstream, |_| Reply::status(200).json(SUCCEEDED));
-        lose_an_answer(gateway, upstream, "\"done\"").await;
+        respond_to_probes(upstream, |_| Reply::status(200).json(SUCCEEDED));
+        lose_a_response(gateway, upstream, "\"done\"").await;
         assert_probe_replayed(&gateway.send(payment("\"done\"")).await);
         assert_eq!(runs(upstream), 1);
-        answer_probes(upstream, |_| Reply::status(200).json("{\"status\":\"pending\"}"));
-        lose_an_answer(gateway, upstream, "\"pending\"").await;
+        respond_to_probes(upstream, |_| Reply::status(200).json("{\"status\":\"pending\"}"));
+        lose_a_response(gateway, upstream, "\"pending\"").await;
         gateway.send(payment("\"pending\"")).await.is_fresh(201);
         assert_eq!(runs(upstream), 3);
     }
@@ -415,19 +415,19 @@ case!(on all,
     async fn a_stored_ambiguous_response_is_replayed_until_a_probe_resolves_it(store) {
         let world = World::start(store, |upstream| policy(upstream, "")).await;
         let World { gateway, upstream, .. } = &world;
-        answer_probes(upstream, |_| Reply::status(503));
+        respond_to_probes(upstream, |_| Reply::status(503));
         upstream.next(Reply::status(500).body("half done"));
         assert_eq!(gateway.send(payment(KEY)).await.status, 500);
         let kept = gateway.send(payment(KEY)).await;
         assert_eq!((kept.status, kept.outcome()), (500, Some("unknown")), "{kept:?}");
         assert_eq!(kept.text(), "half done");
-        answer_probes(upstream, |_| Reply::status(200).json(SUCCEEDED));
-        let answer = until("the next probe", async || {
-            let answer = gateway.send(payment(KEY)).await;
-            (answer.outcome() == Some("replayed")).then_some(answer)
+        respond_to_probes(upstream, |_| Reply::status(200).json(SUCCEEDED));
+        let response = until("the next probe", async || {
+            let response = gateway.send(payment(KEY)).await;
+            (response.outcome() == Some("replayed")).then_some(response)
         })
         .await;
-        assert_probe_replayed(&answer);
+        assert_probe_replayed(&response);
         assert_eq!(runs(upstream), 1);
     }
 );
@@ -442,7 +442,7 @@ async fn placeholders_in_a_probe_are_escaped() {
         .env("ONCEGATE_SECRETS__PROBE", "probe-secret")
         .start()
         .await;
-    answer_probes(&upstream, |_| Reply::status(200).json(SUCCEEDED));
+    respond_to_probes(&upstream, |_| Reply::status(200).json(SUCCEEDED));
     let pay = |key: &str| payment(key).header("X-Api-Key", "tenant&1/x");
     upstream.next(Reply::nothing(End::Reset));
     gateway.send(pay("\"a/b?c=\\\"d\"")).await.is_ambiguous_failure();
@@ -481,7 +481,7 @@ case!(on all,
         };
         let world = World::start(store, before).await;
         let World { gateway, upstream, .. } = &world;
-        answer_probes(upstream, |request| match request.target.ends_with("/id-2") {
+        respond_to_probes(upstream, |request| match request.target.ends_with("/id-2") {
             true => Reply::status(200).json(SUCCEEDED),
             false => Reply::status(404),
         });

@@ -8,14 +8,14 @@ use oncegate_test_support::world::{KEY, payment};
 use oncegate_test_support::{Gateway, Policy, Reply, Request, StoreKind, Upstream, World, case};
 
 use super::probe::{
-    CONTROL, SUCCEEDED, answer_probes, lose_an_answer, policy, probe_count, route, runs,
+    CONTROL, SUCCEEDED, lose_a_response, policy, probe_count, respond_to_probes, route, runs,
     succeed_once,
 };
 use super::probe_evidence::until_probed;
 
 async fn start() -> World {
     let world = World::start(StoreKind::Embedded, |upstream| policy(upstream, "")).await;
-    answer_probes(&world.upstream, |_| Reply::status(404));
+    respond_to_probes(&world.upstream, |_| Reply::status(404));
     world
 }
 
@@ -40,7 +40,7 @@ fn deny_questions(upstream: &Upstream, denied: Vec<usize>) {
 async fn a_proxys_404_frees_nothing_whenever_it_begins_or_ends() {
     let World { gateway, upstream, .. } = &start().await;
     succeed_once(gateway).await;
-    lose_an_answer(gateway, upstream, "never-ran").await;
+    lose_a_response(gateway, upstream, "never-ran").await;
     gateway.send(payment("never-ran")).await.is_fresh(201);
 
     // One outage ends, and the next begins. Or every second instance is away.
@@ -48,7 +48,7 @@ async fn a_proxys_404_frees_nothing_whenever_it_begins_or_ends() {
         (1..=5).flat_map(|end| (end..=5).map(move |next| (0..end).chain(next..9).collect()));
     for (number, denied) in outages.chain([vec![0, 2, 4, 6]]).enumerate() {
         let key = format!("ran-{number}");
-        lose_an_answer(gateway, upstream, &key).await;
+        lose_a_response(gateway, upstream, &key).await;
         deny_questions(upstream, denied.clone());
         let before = runs(upstream);
         gateway.send(payment(&key)).await;
@@ -75,7 +75,7 @@ async fn a_rule_on_the_body_needs_a_success_that_is_found_too() {
             "GET" => missing(),
             _ => Reply::counted(request.run),
         });
-        lose_an_answer(gateway, upstream, key).await;
+        lose_a_response(gateway, upstream, key).await;
         assert_eq!(gateway.send(payment(key)).await.outcome(), Some(outcome), "{key}");
     }
     assert_eq!(probe_count(gateway, "unreliable").await, 3);
@@ -84,9 +84,9 @@ async fn a_rule_on_the_body_needs_a_success_that_is_found_too() {
 case!(on all,
     async fn after_a_restart_a_key_stays_unknown_until_a_success_is_replayed(store) {
         let World { gateway, upstream, store } = World::start(store, |it| policy(it, "")).await;
-        answer_probes(&upstream, |_| Reply::status(404));
+        respond_to_probes(&upstream, |_| Reply::status(404));
         succeed_once(&gateway).await;
-        lose_an_answer(&gateway, &upstream, KEY).await;
+        lose_a_response(&gateway, &upstream, KEY).await;
         gateway.terminate().await;
 
         let gateway = Gateway::start(&store, policy(&upstream, "")).await;
@@ -104,7 +104,7 @@ async fn a_success_that_the_upstream_has_deleted_gives_way_to_another() {
     gateway.send(payment("deleted")).await.is_fresh(201);
     upstream.next(Reply::status(303).header("Location", "/thanks"));
     gateway.send(payment(CONTROL)).await.is_fresh(303);
-    lose_an_answer(gateway, upstream, KEY).await;
+    lose_a_response(gateway, upstream, KEY).await;
     retry_until_it_runs(gateway, KEY).await;
     assert_eq!(probe_count(gateway, "unreliable").await, 1);
 }
@@ -129,8 +129,8 @@ case!(on shared because "it needs two gateways",
     async fn a_gateway_without_a_success_does_not_keep_another_from_freeing_kept_keys(store) {
         let policy = |it: &Upstream| Policy::with(it).route(route("tries = 1").set("keep_key", "true"));
         let World { gateway, upstream, store } = World::start(store, policy).await;
-        answer_probes(&upstream, |_| Reply::status(404));
-        lose_an_answer(&gateway, &upstream, KEY).await;
+        respond_to_probes(&upstream, |_| Reply::status(404));
+        lose_a_response(&gateway, &upstream, KEY).await;
         gateway.terminate().await;
         let idle = Gateway::start(&store, policy(&upstream)).await;
         until_probed(&idle, "no-control").await;
@@ -151,7 +151,7 @@ async fn a_control_key_vouches_only_for_its_own_kind_of_request() {
     ] {
         let policy = |it: &Upstream| Policy::with(it).route(route("").set("match", matcher));
         let World { gateway, upstream, .. } = &World::start(StoreKind::Embedded, policy).await;
-        answer_probes(upstream, |_| Reply::status(404));
+        respond_to_probes(upstream, |_| Reply::status(404));
         succeed_once(gateway).await;
         let refund = |key: &str| Request::new(method, path).key(key).json("{}");
         upstream.next(Reply::nothing(End::Reset));
@@ -178,7 +178,7 @@ async fn a_probe_without_the_caller_completes_only_a_key_that_looks_random() {
     ] {
         let policy = |it: &Upstream| Policy::with(it).route(route(probe).scope_header("X-Account"));
         let World { gateway, upstream, .. } = &World::start(StoreKind::Embedded, policy).await;
-        answer_probes(upstream, |_| Reply::status(200).json(SUCCEEDED));
+        respond_to_probes(upstream, |_| Reply::status(200).json(SUCCEEDED));
         let request = || payment(key).header("X-Account", "bob");
         upstream.next(Reply::nothing(End::Reset));
         gateway.send(request()).await.is_ambiguous_failure();

@@ -11,7 +11,7 @@ use oncegate_test_support::{
 };
 
 use super::probe::{
-    SUCCEEDED, answer_probes, lose_an_answer, policy, probe_count, probes, route, runs,
+    SUCCEEDED, lose_a_response, policy, probe_count, probes, respond_to_probes, route, runs,
     succeed_once,
 };
 
@@ -29,7 +29,7 @@ case!(on all,
         let world = World::start(store, |upstream| in_mode(upstream, "\"shadow\"")).await;
         let World { gateway, upstream, .. } = &world;
         let order = || Request::post(PAYMENTS).json("{}");
-        answer_probes(upstream, |_| Reply::status(404));
+        respond_to_probes(upstream, |_| Reply::status(404));
         upstream.next(Reply::status(500));
         gateway.send(order()).await;
         until("the key to be unknown", async || gateway.unknown_keys().await.pop()).await;
@@ -53,11 +53,11 @@ async fn a_slow_probe_counts_by_the_time_of_its_question() {
     let World { gateway, upstream, .. } = &world;
     let gate = Gate::new();
     let held = gate.clone();
-    answer_probes(upstream, move |_| Reply::status(404).held_by(&held));
-    lose_an_answer(gateway, upstream, KEY).await;
+    respond_to_probes(upstream, move |_| Reply::status(404).held_by(&held));
+    lose_a_response(gateway, upstream, KEY).await;
     let retry = gateway.spawn_send(payment(KEY));
     upstream.until_runs(2).await;
-    // Real time is the subject here: the answer must arrive when `after` is over.
+    // Real time is the subject here: the response must arrive when `after` is over.
     tokio::time::sleep(AFTER).await;
     gate.open();
     retry.await.expect("the client lives").is_unknown();
@@ -75,7 +75,7 @@ case!(on shared because "it needs two gateways",
         let world = World::start(store, policy).await;
         let World { gateway: owner, upstream, .. } = &world;
         let other = Gateway::start(&world.store, policy(upstream)).await;
-        answer_probes(upstream, |_| Reply::status(404));
+        respond_to_probes(upstream, |_| Reply::status(404));
         succeed_once(&other).await;
         upstream.next(Reply::counted(1).held_by(&Gate::new()));
         let (mut client, began) = (owner.connect().await, Instant::now());
@@ -92,18 +92,18 @@ case!(on shared because "it needs two gateways",
 );
 
 case!(on all,
-    async fn an_answer_to_the_question_of_an_earlier_policy_frees_nothing(store) {
+    async fn a_response_to_the_question_of_an_earlier_policy_frees_nothing(store) {
         let more = "tries = 9, timeout = \"30s\"";
         let world = World::start(store, |upstream| policy(upstream, more)).await;
         let World { gateway, upstream, .. } = &world;
         let gate = Gate::new();
         let held = gate.clone();
-        answer_probes(upstream, move |probe| match probe.target.starts_with("/corrected/") {
+        respond_to_probes(upstream, move |probe| match probe.target.starts_with("/corrected/") {
             true => Reply::status(200).json(SUCCEEDED),
             false => Reply::status(404).held_by(&held),
         });
         succeed_once(gateway).await;
-        lose_an_answer(gateway, upstream, KEY).await;
+        lose_a_response(gateway, upstream, KEY).await;
         upstream.until_runs(3).await;
         gateway.reload(policy(upstream, "tries = 9, path = \"/corrected/{key}\"")).await;
         gate.open();
@@ -121,9 +121,9 @@ async fn a_probe_that_a_reload_has_removed_frees_nothing() {
     let World { gateway, upstream, .. } = &world;
     let gate = Gate::new();
     let held = gate.clone();
-    answer_probes(upstream, move |_| Reply::status(404).held_by(&held));
+    respond_to_probes(upstream, move |_| Reply::status(404).held_by(&held));
     succeed_once(gateway).await;
-    lose_an_answer(gateway, upstream, KEY).await;
+    lose_a_response(gateway, upstream, KEY).await;
     upstream.until_runs(3).await;
     gateway.reload(Policy::with(upstream).route(route("").without("probe"))).await;
     gate.open();
@@ -132,14 +132,14 @@ async fn a_probe_that_a_reload_has_removed_frees_nothing() {
     assert_eq!((runs(upstream), probes(upstream).len()), (2, 5));
 }
 
-/// The erasure comes between the question and its answer.
-async fn no_answer_is_stored_after_an_erasure(store: StoreKind, route: Route) {
+/// The erasure comes between the question and its response.
+async fn no_response_is_stored_after_an_erasure(store: StoreKind, route: Route) {
     let world = World::start(store, |upstream| Policy::with(upstream).route(route)).await;
     let World { gateway, upstream, .. } = &world;
     let gate = Gate::new();
     let held = gate.clone();
-    answer_probes(upstream, move |_| Reply::status(200).json(SUCCEEDED).held_by(&held));
-    lose_an_answer(gateway, upstream, KEY).await;
+    respond_to_probes(upstream, move |_| Reply::status(200).json(SUCCEEDED).held_by(&held));
+    lose_a_response(gateway, upstream, KEY).await;
     upstream.until_runs(2).await;
     let identity = gateway.the_unknown_key().await;
     let erased = keys(gateway, "erase", &["--record", &identity, "--apply", "--by", "dpo"]);
@@ -150,9 +150,9 @@ async fn no_answer_is_stored_after_an_erasure(store: StoreKind, route: Route) {
 }
 
 case!(on all,
-    async fn a_background_probe_stores_no_answer_after_an_erasure(store) {
+    async fn a_background_probe_stores_no_response_after_an_erasure(store) {
         let route = || route("tries = 9, timeout = \"30s\"");
-        no_answer_is_stored_after_an_erasure(store, route()).await;
-        no_answer_is_stored_after_an_erasure(store, route().set("keep_key", "true")).await;
+        no_response_is_stored_after_an_erasure(store, route()).await;
+        no_response_is_stored_after_an_erasure(store, route().set("keep_key", "true")).await;
     }
 );

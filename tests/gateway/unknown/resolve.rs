@@ -74,7 +74,7 @@ case!(on all,
 );
 
 case!(on all,
-    async fn the_operator_gives_the_answer_and_retries_replay_it(store) {
+    async fn the_operator_gives_the_response_and_retries_replay_it(store) {
         let world = World::payments(store).await;
         let World { gateway, upstream, .. } = &world;
         make_unknown(gateway, upstream, KEY).await;
@@ -218,12 +218,12 @@ case!(on all,
         let resolved = join_all((0..4).map(|_| gateway.resolve(&identity, resolution))).await;
         let later: Vec<_> = (0..8).map(|_| gateway.spawn_send(payment(KEY))).collect();
         for retry in retries.into_iter().chain(later) {
-            let answer = retry.await.expect("the client lives");
-            let outcome = answer.outcome().expect("an outcome").to_owned();
+            let response = retry.await.expect("the client lives");
+            let outcome = response.outcome().expect("an outcome").to_owned();
             let expected = ["fresh", "replayed", "in-progress", "unknown"];
-            assert!(expected.contains(&outcome.as_str()), "{answer:?}");
+            assert!(expected.contains(&outcome.as_str()), "{response:?}");
         }
-        let done = resolved.iter().filter(|answer| answer.status == 200).count();
+        let done = resolved.iter().filter(|response| response.status == 200).count();
         assert_eq!(done, 1, "{resolved:?}");
         assert_eq!(upstream.runs(), 2, "the lost one, and one retry");
         assert_eq!(gateway.metrics().await.sum("oncegate_resolutions_total", &[]), 1);
@@ -250,8 +250,8 @@ case!(on shared because "it needs two gateways",
         assert_eq!(record["state"], "dispatched", "nobody has called it unknown yet: {record}");
         assert_eq!(record["reason"], "lease-over", "{record}");
         let identity = other.the_unknown_key().await;
-        let answer = r#"{"outcome":"completed","by":"ana","answer":{"status":201,"body":"paid"}}"#;
-        assert_eq!(other.resolve(&identity, answer).await.status, 200);
+        let response = r#"{"outcome":"completed","by":"ana","answer":{"status":201,"body":"paid"}}"#;
+        assert_eq!(other.resolve(&identity, response).await.status, 200);
         let retry = other.send(payment(KEY)).await;
         assert_eq!((retry.outcome(), retry.text().as_str()), (Some("replayed"), "paid"));
         assert_eq!(world.upstream.runs(), 1);

@@ -13,8 +13,8 @@ async fn outcomes(store: StoreKind, settle: &str, replies: Vec<Reply>) -> String
     let mut outcomes = Vec::new();
     for reply in replies.into_iter().chain([Reply::status(201)]) {
         world.upstream.next(reply);
-        let answer = world.send(payment(KEY)).await;
-        outcomes.push(format!("{} {}", answer.status, answer.outcome().unwrap_or_default()));
+        let response = world.send(payment(KEY)).await;
+        outcomes.push(format!("{} {}", response.status, response.outcome().unwrap_or_default()));
     }
     outcomes.join(", ")
 }

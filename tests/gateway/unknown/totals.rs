@@ -17,9 +17,9 @@ use super::make_unknown;
 const UNTIL_SILENT: Duration = Duration::from_secs(60);
 
 async fn get(gateway: &Gateway, path: &str) -> Value {
-    let answer = gateway.ask(path).await;
-    assert_eq!(answer.status, 200, "{answer:?}");
-    serde_json::from_slice(&answer.body).expect("JSON")
+    let response = gateway.ask(path).await;
+    assert_eq!(response.status, 200, "{response:?}");
+    serde_json::from_slice(&response.body).expect("JSON")
 }
 
 async fn until_total(gateway: &Gateway, total: u64) -> Value {

@@ -48,9 +48,9 @@ impl Runs {
     }
 }
 
-async fn answer<S: AsyncWrite + Unpin>(wire: &mut Wire<S>) {
-    let answer = b"HTTP/1.1 201 Created\r\nContent-Length: 2\r\n\r\n{}";
-    wire.stream.write_all(answer).await.expect("written");
+async fn respond<S: AsyncWrite + Unpin>(wire: &mut Wire<S>) {
+    let response = b"HTTP/1.1 201 Created\r\nContent-Length: 2\r\n\r\n{}";
+    wire.stream.write_all(response).await.expect("written");
 }
 
 /// When to close the connections: a start time and a delay.
@@ -97,7 +97,7 @@ impl ClosingServer {
                     return self.closed.send_modify(|closed| closed.push(has_come));
                 }
                 is_executed = self.runs.execute(&mut wire) => match is_executed {
-                    true => answer(&mut wire).await,
+                    true => respond(&mut wire).await,
                     false => return,
                 }
             }
@@ -142,16 +142,16 @@ impl ClosingServer {
                 self.closing.send_replace(Some((begun, took.mul_f64(part))));
                 closings += 1;
             }
-            let answer = client.exchange(&request(round / 2, &key)).await;
+            let response = client.exchange(&request(round / 2, &key)).await;
             let all = closed.wait_for(|closed| closed.len() >= closings);
             let all = patiently("the end of the connection", all).await.expect("it serves");
             let had_come = round % 2 == 1 && all.last() == Some(&true);
             drop(all);
-            if answer.status == 502 && had_come {
+            if response.status == 502 && had_come {
                 assert_eq!(self.runs.of(&key), usize::from(self.reads_on), "{key}");
                 continue;
             }
-            assert_eq!((answer.status, self.runs.of(&key)), (201, 1), "{key} {answer:?}");
+            assert_eq!((response.status, self.runs.of(&key)), (201, 1), "{key} {response:?}");
             took = self.runs.last().duration_since(begun);
         }
         let lost = closed.borrow().iter().filter(|had_come| **had_come).count();
@@ -248,8 +248,8 @@ async fn only_safe_methods_are_sent_again_without_a_proof() {
             assert_eq!(client.exchange(&Request::get(OPEN)).await.status, 201);
             let before = upstream.runs();
             upstream.next(Reply::nothing(end));
-            let answer = client.exchange(&Request::new(method, OPEN)).await;
-            assert_eq!((answer.status, upstream.runs() - before), (status, runs), "{method}");
+            let response = client.exchange(&Request::new(method, OPEN)).await;
+            assert_eq!((response.status, upstream.runs() - before), (status, runs), "{method}");
         }
         client.exchange(&payment("\"before\"")).await.is_fresh(201);
         upstream.next(Reply::nothing(end));
@@ -259,7 +259,7 @@ async fn only_safe_methods_are_sent_again_without_a_proof() {
         assert_eq!(client.exchange(&Request::get(OPEN)).await.status, 201);
         let before = upstream.runs();
         upstream.next(Reply::status(200).cut_after(10, end));
-        let answer = client.exchange(&Request::get(OPEN)).await;
-        assert_eq!((answer.status, upstream.runs() - before), (502, 1));
+        let response = client.exchange(&Request::get(OPEN)).await;
+        assert_eq!((response.status, upstream.runs() - before), (502, 1));
     }
 }

@@ -53,12 +53,12 @@ async fn answer_cuts(id: &str, chunked: bool) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn fault_f4_an_answer_with_a_length_is_cut() {
+async fn fault_f4_a_response_with_a_length_is_cut() {
     answer_cuts("F4.length", false).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn fault_f4_a_chunked_answer_is_cut() {
+async fn fault_f4_a_chunked_response_is_cut() {
     answer_cuts("F4.chunked", true).await;
 }
 
@@ -108,7 +108,7 @@ async fn fault_e3_a_request_is_reset_on_its_way() {
 
 /// The upstream sends a second response after the first one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn fault_f5_bytes_behind_an_answer_reach_nobody() {
+async fn fault_f5_bytes_behind_a_response_reach_nobody() {
     let world = World::payments(StoreKind::Redis).await;
     // Both are written at once, so that the second has arrived before the next request.
     world.upstream.always(|execution| {

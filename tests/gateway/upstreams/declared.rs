@@ -1,10 +1,10 @@
-//! `Idempotency-Status` in an answer: from the API itself, from an inner gateway, or copied from a call
+//! `Idempotency-Status` in a response: from the API itself, from an inner gateway, or copied from a call
 //! that the API made.
 
 use oncegate_test_support::policy::{OPERATION, PAYMENTS};
 use oncegate_test_support::world::{KEY, payment};
 use oncegate_test_support::{
-    Answer, Gateway, Policy, Reply, Route, Store, StoreKind, Upstream, World,
+    Gateway, Policy, Reply, Response, Route, Store, StoreKind, Upstream, World,
 };
 
 fn declaring(status: u16, outcome: &str) -> Reply {
@@ -32,7 +32,7 @@ async fn the_lists_of_a_route_win_over_a_declared_release() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_answer_that_an_inner_gateway_calls_executed_frees_no_key() {
+async fn a_response_that_an_inner_gateway_calls_executed_frees_no_key() {
     let world = World::payments(StoreKind::Embedded).await;
     world.upstream.next(declaring(403, "fresh"));
     let first = world.pay(KEY).await;
@@ -62,16 +62,17 @@ async fn an_inner_gateway_is_believed_only_about_the_request_that_it_got() {
     for (key, nested) in ["a", "b", KEY].into_iter().zip(nested) {
         api.next(copy_of(&nested));
         for _ in 0..2 {
-            let answer = outer.send(oncegate_test_support::Request::post("/orders").key(key)).await;
-            assert_eq!((answer.status, answer.outcome()), (nested.status, Some("unknown")));
+            let response =
+                outer.send(oncegate_test_support::Request::post("/orders").key(key)).await;
+            assert_eq!((response.status, response.outcome()), (nested.status, Some("unknown")));
         }
     }
     assert_eq!(api.runs(), 3);
 }
 
-fn copy_of(answer: &Answer) -> Reply {
+fn copy_of(response: &Response) -> Reply {
     let names = ["Idempotency-Status", "Idempotency-Hop"];
-    names.into_iter().fold(Reply::status(answer.status), |reply, name| {
-        reply.header(name, answer.header(name).unwrap_or_else(|| panic!("{name}: {answer:?}")))
+    names.into_iter().fold(Reply::status(response.status), |reply, name| {
+        reply.header(name, response.header(name).unwrap_or_else(|| panic!("{name}: {response:?}")))
     })
 }

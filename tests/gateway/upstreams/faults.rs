@@ -14,9 +14,9 @@ use oncegate_test_support::{
 use crate::common::observed;
 
 /// Asserts that this response gives 502, and leaves the key unknown.
-async fn malformed(id: &str, answer: impl AsRef<[u8]>) {
+async fn malformed(id: &str, response: impl AsRef<[u8]>) {
     let world = World::payments(StoreKind::Redis).await;
-    world.upstream.next(Reply::raw(answer));
+    world.upstream.next(Reply::raw(response));
     let first = world.pay(KEY).await;
     first.is_ambiguous_failure();
     assert_eq!(first.status, 502, "{first:?}");
@@ -38,16 +38,16 @@ fn long_header(length: usize) -> String {
 }
 
 macro_rules! malformed {
-    ($($name:ident: $id:expr, $answer:expr;)*) => {$(
+    ($($name:ident: $id:expr, $response:expr;)*) => {$(
         #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
         async fn $name() {
-            malformed($id, $answer).await;
+            malformed($id, $response).await;
         }
     )*};
 }
 
 malformed! {
-    fault_f5_an_answer_that_is_not_http: "F5.garbage", "\x16\x03\x01 what\r\n\r\n";
+    fault_f5_a_response_that_is_not_http: "F5.garbage", "\x16\x03\x01 what\r\n\r\n";
     fault_f5_a_status_of_four_digits: "F5.status",
         "HTTP/1.1 2010 Created\r\nContent-Length: 0\r\n\r\n";
     fault_f5_two_lengths: "F5.lengths",
@@ -67,12 +67,12 @@ malformed! {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fault_f6_a_body_without_a_length_is_complete_unless_it_is_reset() {
     let world = World::payments(StoreKind::Redis).await;
-    let answer = "HTTP/1.1 201 Created\r\nContent-Type: application/json\r\n\r\n{\"run\":1}";
-    world.upstream.next(Reply::raw(answer));
+    let response = "HTTP/1.1 201 Created\r\nContent-Type: application/json\r\n\r\n{\"run\":1}";
+    world.upstream.next(Reply::raw(response));
     let first = world.pay(KEY).await;
     world.pay(KEY).await.is_replay_of(first.is_fresh(201));
     let other = "\"reset\"";
-    world.upstream.next(Reply::raw(answer).cut_after(answer.len(), End::Reset));
+    world.upstream.next(Reply::raw(response).cut_after(response.len(), End::Reset));
     world.pay(other).await.is_ambiguous_failure();
     world.pay(other).await.is_unknown();
     assert_eq!(world.upstream.runs(), 2, "one for each key");
@@ -80,7 +80,7 @@ async fn fault_f6_a_body_without_a_length_is_complete_unless_it_is_reset() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn fault_f7_an_informational_answer_is_not_the_answer() {
+async fn fault_f7_an_informational_response_is_not_the_response() {
     let world = World::payments(StoreKind::Redis).await;
     for status in [100, 102, 103] {
         let key = format!("\"after-{status}\"");
@@ -93,7 +93,7 @@ async fn fault_f7_an_informational_answer_is_not_the_answer() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn fault_f7_nothing_after_an_informational_answer() {
+async fn fault_f7_nothing_after_an_informational_response() {
     malformed("F7.end", "HTTP/1.1 103 Early Hints\r\nLink: </x>\r\n\r\n").await;
 }
 

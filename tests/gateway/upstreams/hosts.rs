@@ -35,7 +35,7 @@ fn probing_policy(upstream: &Upstream, more: &str) -> Policy {
         .route(Route::guarded(OPERATION, PAYMENTS).set("probe", PROBE))
 }
 
-async fn lose_an_answer(world: &World, host: &str) {
+async fn lose_a_response(world: &World, host: &str) {
     world.upstream.next(Reply::nothing(End::Reset));
     world.send(payment(KEY).header("Host", host)).await.is_ambiguous_failure();
 }
@@ -45,7 +45,7 @@ async fn lose_an_answer(world: &World, host: &str) {
 async fn a_probe_uses_the_host_of_the_execution() {
     let world = World::start(StoreKind::Embedded, |upstream| probing_policy(upstream, "")).await;
     serve_one_host(&world.upstream, "api.example");
-    lose_an_answer(&world, "api.example").await;
+    lose_a_response(&world, "api.example").await;
     let retry = world.send(payment(KEY).header("Host", "other.example")).await;
     retry.is_problem(409, "answer-not-kept", "never");
     assert_eq!(hosts(&world.upstream, "/by-key"), ["api.example"]);
@@ -57,7 +57,7 @@ async fn a_probe_that_gets_404_for_every_key_is_not_trusted() {
     let world = World::start(StoreKind::Embedded, |upstream| probing_policy(upstream, "")).await;
     serve_one_host(&world.upstream, "api.example");
     world.send(payment("\"earlier\"").header("Host", "wrong.example")).await.is_fresh(201);
-    lose_an_answer(&world, "wrong.example").await;
+    lose_a_response(&world, "wrong.example").await;
     world.send(payment(KEY).header("Host", "wrong.example")).await.is_unknown();
     world.gateway.until_logged("the probe is not trusted").await;
     let unreliable = [("result", "unreliable")];

@@ -80,8 +80,8 @@ async fn a_burst_keeps_to_the_stream_limit_of_a_new_connection() {
     let upstream = format!("endpoints = [\"http://{}\"]\nprotocol = \"http2\"", nginx.address());
     let (gateway, _store) = start_gateway(&upstream).await;
     let sent: Vec<_> = (0..KEYS).map(|key| gateway.spawn_send(payment(key.to_string()))).collect();
-    for answer in sent {
-        answer.await.expect("the client lives").is_fresh(201);
+    for response in sent {
+        response.await.expect("the client lives").is_fresh(201);
     }
 }
 

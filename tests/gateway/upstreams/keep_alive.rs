@@ -98,8 +98,8 @@ async fn a_request_limit_of_the_upstreams_connections_fails_no_request() {
         for batch in 0..KEYS / 20 {
             let send = |number| gateway.spawn_send(payment(format!("{batch}-{number}")));
             let sent: Vec<_> = (0..20).map(send).collect();
-            for answer in sent {
-                answer.await.expect("the client lives").is_fresh(201);
+            for response in sent {
+                response.await.expect("the client lives").is_fresh(201);
             }
         }
         let mut keys = nginx.keys();

@@ -1,6 +1,6 @@
 //! The gateway and its upstreams: connections, retries, and what a response means for the key.
 //!
-//! Some tests name their store, because the gateway decides what an answer means before it tells the store.
+//! Some tests name their store, because the gateway decides what a response means before it tells the store.
 
 mod closing;
 mod cuts;

@@ -77,7 +77,7 @@ async fn a_request_that_began_before_a_reload_gets_no_forwarding_headers() {
     assert!(interim.starts_with(b"HTTP/1.1 100"), "it has its route");
     world.gateway.reload(provider(&world.upstream, &format!("{HIDDEN}\ntries = 2"))).await;
     connection.send_bytes(request.content()).await.expect("sent");
-    connection.answer("POST").await.expect("an answer").is_fresh(201);
+    connection.response("POST").await.expect("an answer").is_fresh(201);
     assert_eq!(forwarding(&world.upstream.the_run()), [""; 0]);
 }
 

@@ -28,8 +28,8 @@ async fn a_forbidden_address_is_explained_without_showing_it_to_the_client() {
     open.is_problem(502, "upstream-failed", "same-key");
     let guarded = gateway.send(payment(KEY)).await;
     guarded.is_problem(502, "upstream-unreachable", "same-key");
-    for answer in [open, guarded] {
-        let text = answer.text();
+    for response in [open, guarded] {
+        let text = response.text();
         assert!(text.contains("not allowed to connect"), "{text}");
         assert!(text.contains("allow_addresses"), "{text}");
         assert!(!text.contains("127.0.0.1"), "addresses are not the client's business: {text}");

@@ -40,13 +40,14 @@ const NGINX: &str = "HTTP/1.1 502 Bad Gateway\r\nServer: nginx/1.22.1\r\nDate: F
 
 /// Sends a payment that gets this response, and retries it with a healthy upstream. Returns both
 /// outcomes.
-async fn outcomes(world: &World, key: &str, answer: &str) -> (String, String) {
-    world.upstream.next(Reply::raw(answer));
+async fn outcomes(world: &World, key: &str, response: &str) -> (String, String) {
+    world.upstream.next(Reply::raw(response));
     let first = world.pay(key).await;
-    assert_eq!(first.status.to_string(), answer[9..12], "the client sees what came: {first:?}");
+    assert_eq!(first.status.to_string(), response[9..12], "the client sees what came: {first:?}");
     let again = world.pay(key).await;
-    let outcome =
-        |answer: &oncegate_test_support::Answer| answer.outcome().unwrap_or("none").to_owned();
+    let outcome = |response: &oncegate_test_support::Response| {
+        response.outcome().unwrap_or("none").to_owned()
+    };
     (outcome(&first), outcome(&again))
 }
 
@@ -58,23 +59,23 @@ async fn a_503_releases_the_key_unless_the_proxy_had_sent_the_request() {
     {
         let policy = |upstream: &Upstream| Policy::payments_with(upstream, "settle", settle);
         let world = World::start(StoreKind::Embedded, policy).await;
-        for (name, answer) in [
+        for (name, response) in [
             ("broke-off", ENVOY_RESET),
             ("retried", ENVOY_RETRIED),
             ("varnish", VARNISH),
             ("apache", APACHE),
         ] {
-            let found = outcomes(&world, name, answer).await;
+            let found = outcomes(&world, name, response).await;
             assert_eq!(found, ("unknown".into(), "unknown".into()), "{name} with {settle}");
         }
-        for (name, answer) in [
+        for (name, response) in [
             ("refused", ENVOY_REFUSED),
             ("overflow", ENVOY_OVERFLOW),
             ("nobody", ENVOY_NO_ENDPOINT),
             ("busy", ENVOY_BUSY),
             ("haproxy", HAPROXY_REFUSED),
         ] {
-            let found = outcomes(&world, name, answer).await;
+            let found = outcomes(&world, name, response).await;
             assert_eq!(found, ("released".into(), "fresh".into()), "{name} with {settle}");
         }
         assert_eq!(world.upstream.runs(), 4 + 2 * 5);
@@ -91,8 +92,8 @@ async fn a_proxy_that_proves_that_nothing_was_sent_releases_the_key() {
         NGINX.replace("\r\nServer", "\r\nProxy-Status: a; error=connection_refused\r\nServer");
     let cloudflare =
         "HTTP/1.1 521 <none>\r\nServer: cloudflare\r\nContent-Length: 15\r\n\r\nerror code: 521";
-    for (name, answer) in [("nginx", marked.as_str()), ("status", &status), ("521", cloudflare)] {
-        let found = outcomes(&world, name, answer).await;
+    for (name, response) in [("nginx", marked.as_str()), ("status", &status), ("521", cloudflare)] {
+        let found = outcomes(&world, name, response).await;
         assert_eq!(found, ("released".into(), "fresh".into()), "{name}");
     }
     let found = outcomes(&world, "silent", NGINX).await;
@@ -112,15 +113,15 @@ const RETRY_AFTER: &str = "Retry-After: 1\r\n";
 
 /// Asserts for each response whether it releases the key or leaves it unknown, on a route with this
 /// `settle`.
-async fn assert_released(settle: &str, answers: &[(&str, bool)]) {
+async fn assert_released(settle: &str, responses: &[(&str, bool)]) {
     let policy = |upstream: &Upstream| Policy::payments_with(upstream, "settle", settle);
     let world = World::start(StoreKind::Embedded, policy).await;
-    for (number, (answer, is_freed)) in answers.iter().enumerate() {
+    for (number, (response, is_freed)) in responses.iter().enumerate() {
         let before = world.upstream.runs();
-        let (first, again) = outcomes(&world, &format!("key-{number}"), answer).await;
+        let (first, again) = outcomes(&world, &format!("key-{number}"), response).await;
         let expected = if *is_freed { ("released", "fresh", 2) } else { ("unknown", "unknown", 1) };
         let found = (first.as_str(), again.as_str(), world.upstream.runs() - before);
-        assert_eq!(found, expected, "{answer} with {settle}");
+        assert_eq!(found, expected, "{response} with {settle}");
     }
 }
 
@@ -134,7 +135,7 @@ async fn a_known_timeout_page_leaves_the_key_unknown() {
     for (settle, is_written) in
         [("{}", false), ("{ require_evidence = false }", false), ("{ release = [503] }", true)]
     {
-        let answers: [(&str, bool); 11] = [
+        let responses: [(&str, bool); 11] = [
             (&response(503, "", GO_TIMEOUT), false),
             // Apache marks each 503, but only its own page is believed.
             (&response(503, "Idempotency-Status: released\r\n", GO_TIMEOUT), false),
@@ -149,7 +150,7 @@ async fn a_known_timeout_page_leaves_the_key_unknown() {
             (&response(503, "", SPRING_BOOT), is_written),
             (&response(503, RETRY_AFTER, SPRING_BOOT), true),
         ];
-        assert_released(settle, &answers).await;
+        assert_released(settle, &responses).await;
     }
 }
 
@@ -163,7 +164,7 @@ async fn a_route_can_require_evidence_before_a_503_or_408_frees_the_key() {
         &[(&busy, true), (&empty, false)],
     )
     .await;
-    let answers: [(&str, bool); 12] = [
+    let responses: [(&str, bool); 12] = [
         (&busy, false),
         (&empty, false),
         (ENVOY_BUSY, false),
@@ -177,7 +178,7 @@ async fn a_route_can_require_evidence_before_a_503_or_408_frees_the_key() {
         (ENVOY_NO_ENDPOINT, true),
         (HAPROXY_REFUSED, true),
     ];
-    assert_released("{ require_evidence = true }", &answers).await;
+    assert_released("{ require_evidence = true }", &responses).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -204,7 +205,7 @@ async fn a_503_or_408_needs_evidence_unless_the_route_says_no() {
 async fn a_response_after_a_retry_of_the_proxy_releases_no_key() {
     for (tries, is_freed) in [(1, true), (2, false)] {
         let count = format!("x-envoy-attempt-count: {tries}\r\n");
-        let answers: [(&str, bool); 5] = [
+        let responses: [(&str, bool); 5] = [
             (&response(503, &count, "no healthy upstream"), is_freed),
             (&response(429, &count, "slow down"), is_freed),
             (&response(307, &count, ""), is_freed),
@@ -212,7 +213,7 @@ async fn a_response_after_a_retry_of_the_proxy_releases_no_key() {
             // Another gateway has the key, and guards all attempts.
             (&response(409, &format!("{count}Idempotency-Status: in-progress\r\n"), ""), true),
         ];
-        assert_released("{}", &answers).await;
+        assert_released("{}", &responses).await;
     }
 }
 
@@ -224,12 +225,12 @@ async fn the_debug_log_names_the_proof_that_freed_a_key() {
         Policy::payments_with(&upstream, "settle", "{ require_evidence = false }"),
     );
     let gateway = launch.env("RUST_LOG", "oncegate=debug").start().await;
-    for (answer, proof) in [
+    for (response, proof) in [
         (ENVOY_REFUSED, "proxy-answer"),
         (&response(429, "", ""), "default-status"),
         (&response(503, "", ""), "bare-status"),
     ] {
-        upstream.next(Reply::raw(answer));
+        upstream.next(Reply::raw(response));
         assert_eq!(gateway.send(payment(KEY)).await.outcome(), Some("released"));
         gateway.until_logged(proof).await;
     }

@@ -4,7 +4,7 @@ use oncegate_test_support::certificates::Certificates;
 use oncegate_test_support::http1::Wire;
 use oncegate_test_support::policy::PAYMENTS;
 use oncegate_test_support::world::payment;
-use oncegate_test_support::{Answer, Reply, Request, Upstream};
+use oncegate_test_support::{Reply, Request, Response, Upstream};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 
 use super::{acceptor, endpoint, listen, start_gateway};
@@ -59,10 +59,10 @@ async fn a_response_over_tls_before_the_end_of_the_upload_reaches_the_client() {
 }
 
 #[track_caller]
-fn assert_clean(answer: &Answer, wanted: &[(&str, &str)]) {
-    assert_eq!((answer.status, answer.text().as_str()), (201, "{}"), "{answer:?}");
+fn assert_clean(response: &Response, wanted: &[(&str, &str)]) {
+    assert_eq!((response.status, response.text().as_str()), (201, "{}"), "{response:?}");
     for (name, value) in wanted {
-        assert_eq!(answer.header(name), Some(*value), "{answer:?}");
+        assert_eq!(response.header(name), Some(*value), "{response:?}");
     }
 }
 

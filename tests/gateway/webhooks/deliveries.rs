@@ -3,8 +3,8 @@
 use oncegate_test_support::sender::SECRET;
 use oncegate_test_support::upstream::End;
 use oncegate_test_support::{
-    Answer, Gate, Gateway, Policy, Reply, Request, Route, Store, StoreKind, Upstream, case, sender,
-    wait,
+    Gate, Gateway, Policy, Reply, Request, Response, Route, Store, StoreKind, Upstream, case,
+    sender, wait,
 };
 
 use super::{BODY, Example, delivery, signed, webhook_policy};
@@ -76,13 +76,13 @@ case!(on all,
             let store = Store::start(store);
             let config = format!("{{ style = {style:?} }}");
             let (upstream, gateway) = receiving(&store, &config, "1h").await;
-            let mut answers: Vec<Answer> = Vec::new();
+            let mut responses: Vec<Response> = Vec::new();
             for delivery in &deliveries {
-                let answer = gateway.send(delivery.clone()).await;
-                answer.is_fresh(201);
-                answers.push(answer);
+                let response = gateway.send(delivery.clone()).await;
+                response.is_fresh(201);
+                responses.push(response);
             }
-            for (delivery, first) in deliveries.iter().zip(&answers) {
+            for (delivery, first) in deliveries.iter().zip(&responses) {
                 gateway.send(delivery.clone()).await.is_status_of(first);
             }
             assert_eq!(upstream.runs(), deliveries.len(), "{style}");

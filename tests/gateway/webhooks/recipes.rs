@@ -1,6 +1,8 @@
 //! Senders and clients with a peculiarity, under the policies that the manual gives for them.
 
-use oncegate_test_support::{Answer, Gateway, Policy, Request, Route, Store, StoreKind, Upstream};
+use oncegate_test_support::{
+    Gateway, Policy, Request, Response, Route, Store, StoreKind, Upstream,
+};
 
 struct Service {
     upstream: Upstream,
@@ -26,11 +28,11 @@ impl Service {
 
     /// Each request is an operation of its own, and runs once although all are sent twice.
     async fn runs_each_once(&self, requests: &[Request]) {
-        let mut answers: Vec<Answer> = Vec::new();
+        let mut responses: Vec<Response> = Vec::new();
         for request in requests {
-            answers.push(self.gateway.send(request.clone()).await);
+            responses.push(self.gateway.send(request.clone()).await);
         }
-        for (request, first) in requests.iter().zip(&answers) {
+        for (request, first) in requests.iter().zip(&responses) {
             let replay = self.gateway.send(request.clone()).await;
             if self.is_webhook {
                 replay.is_status_of(first.is_fresh(201));

@@ -6,20 +6,20 @@ use std::process::Command;
 use oncegate_test_support::gateway::{Launch, binary};
 use oncegate_test_support::sender::{EXAMPLE_SECRETS, SECRET};
 use oncegate_test_support::{
-    Answer, Gateway, Policy, Route, Store, StoreKind, Upstream, case, guests, sender,
+    Gateway, Policy, Response, Route, Store, StoreKind, Upstream, case, guests, sender,
 };
 
 use super::{BODY, Example, check_policy, delivery, example, signed, webhook_policy};
 
 const OTHER_SECRET: &str = "whsec_b3RoZXI=";
 
-fn assert_unauthenticated(answer: &Answer) {
-    answer.is_problem(401, "not-authenticated", "same-key");
+fn assert_unauthenticated(response: &Response) {
+    response.is_problem(401, "not-authenticated", "same-key");
 }
 
 case!(on all,
     /// Even if the forger knows the id of the event.
-    async fn a_forged_delivery_takes_no_key_and_gets_no_answer(store) {
+    async fn a_forged_delivery_takes_no_key_and_gets_no_response(store) {
         let world = Example::start(store).await;
         let standard = |secret: &str| sender::standard(secret, "webhook", "1", BODY).to_vec();
         let github = |secret: &str| sender::github(secret, "1", BODY).to_vec();

@@ -14,11 +14,11 @@ pub enum Action {
     Begins(usize),
     /// The command that the attempt waits for reaches the store.
     Arrives(usize),
-    /// Its answer reaches the gateway.
+    /// Its response reaches the gateway.
     Hears(usize),
     /// The command is sent again, after a lost reply or after waiting for a busy key.
     AsksAgain(usize),
-    /// No answer came, and the gateway gives up.
+    /// No response came, and the gateway gives up.
     GivesUp(usize),
     /// A command that was given up, or that nobody waits for, reaches the store.
     LateArrives(usize, LateKind),
@@ -30,13 +30,13 @@ pub enum Action {
     GivesBack(usize),
     /// The request reaches the upstream and is executed.
     Executes(usize),
-    /// The upstream's answer reaches the gateway.
+    /// The upstream's response reaches the gateway.
     Answered(usize),
     /// The same, with a response that is too large to store.
     AnsweredTooLarge(usize),
     /// The upstream declares that it did not process the request.
     Refused(usize),
-    /// The gateway's call ends without an answer.
+    /// The gateway's call ends without a response.
     CallLost(usize),
     /// The request is lost on its way to the upstream.
     RequestLost(usize),
@@ -53,7 +53,7 @@ pub enum Action {
 /// One step of a stream. `from` is the index of the attempt that produces it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StreamAction {
-    /// The head of the upstream's answer reaches the gateway and its client.
+    /// The head of the upstream's response reaches the gateway and its client.
     Begins,
     /// The next piece reaches the gateway.
     Continues,

@@ -13,8 +13,8 @@ use crate::action::{Action, LateKind};
 use crate::mutants::Mutant;
 use crate::setup::{Clocks, Setup};
 use crate::store::{
-    RETENTION, StoreResult, TICK, answer_by, claim, executor_of, fingerprint, moment, serve, small,
-    token,
+    RETENTION, StoreResult, TICK, claim, executor_of, fingerprint, moment, respond_by, serve,
+    small, token,
 };
 use crate::stream;
 use crate::world::{
@@ -70,7 +70,7 @@ impl Model {
         let unheard = attempt.heard == StoreReply::NotYet;
         let calling = attempt.stage == Stage::Calling;
         let under_way = attempt.request == Request::UnderWay;
-        let answers_whole = calling && attempt.request == Request::Executed && !self.setup.streams;
+        let responds_whole = calling && attempt.request == Request::Executed && !self.setup.streams;
         may(attempt.stage == Stage::Idle, Action::Begins(n));
         may(waits && unheard, Action::Arrives(n));
         may(waits && !unheard, Action::Hears(n));
@@ -87,8 +87,8 @@ impl Model {
         may(attempt.stage == Stage::Granted && self.may_send(attempt), Action::Sends(n));
         may(attempt.stage == Stage::Granted, Action::GivesBack(n));
         may(under_way, Action::Executes(n));
-        may(answers_whole, Action::Answered(n));
-        may(answers_whole && self.setup.tombstones, Action::AnsweredTooLarge(n));
+        may(responds_whole, Action::Answered(n));
+        may(responds_whole && self.setup.tombstones, Action::AnsweredTooLarge(n));
         may(calling && under_way, Action::Refused(n));
         may(calling && attempt.output.is_none(), Action::CallLost(n));
         // A request that never arrives models a loss. An explicit loss matters only to an operator,
@@ -208,7 +208,7 @@ impl Model {
             StoreReply::Lost if self.mutant == Some(Mutant::LostIsNotGivenBack) => {
                 attempt.stage = Stage::Over;
             }
-            // An earlier dispatch whose answer was lost may have landed, and its lease ended.
+            // An earlier dispatch whose response was lost may have landed, and its lease ended.
             StoreReply::Lost => attempt.stage = Stage::Releasing,
         }
         attempt.heard = StoreReply::NotYet;
@@ -219,7 +219,7 @@ impl Model {
         if self.setup.operator && self.setup.renewals > 0 {
             attempt.call_left = CALL_TICKS;
         }
-        if self.mutant == Some(Mutant::LeaseFromAnswer) {
+        if self.mutant == Some(Mutant::LeaseFromResponse) {
             attempt.lease_left = self.own_lease();
         }
         match self.setup.phases {
@@ -372,7 +372,7 @@ impl Model {
             Stage::Idle | Stage::Granted | Stage::Calling | Stage::Over => StoreReply::NotYet,
         };
         world.attempts[n].heard = heard;
-        if !self.answer_may_wait(&world.attempts[n]) {
+        if !self.response_may_wait(&world.attempts[n]) {
             self.hears(&mut world.attempts[n]);
         }
         Ok(())
@@ -380,7 +380,7 @@ impl Model {
 
     /// Whether the time of the reply matters. A late reply is equivalent to a slow gateway, unless
     /// the gateway checks its clock, or waits and retries or joins.
-    fn answer_may_wait(&self, attempt: &Attempt) -> bool {
+    fn response_may_wait(&self, attempt: &Attempt) -> bool {
         match attempt.heard {
             StoreReply::Proceed(_) => self.setup.clocks == Clocks::Together,
             StoreReply::Busy => attempt.resends_left > 0 || self.setup.streams,
@@ -512,7 +512,7 @@ impl Model {
         let event = Resolve {
             fence: Some(claim(0, fence).fence),
             resolution: match done {
-                Some(by) => Resolution::Done(answer_by(by)),
+                Some(by) => Resolution::Done(respond_by(by)),
                 None => Resolution::NeverHappened,
             },
             retention: RETENTION,
@@ -640,8 +640,8 @@ fn told_the_truth(
         return Err("a key used for something else was not told so, or one that was not".to_owned());
     }
     match verdict {
-        ReserveVerdict::Replay { answer, .. } => {
-            let by = usize::from(executor_of(answer));
+        ReserveVerdict::Replay { response, .. } => {
+            let by = usize::from(executor_of(response));
             if !world.attempts.get(by).is_some_and(|attempt| attempt.executed) {
                 return Err("a replay is not the answer of an execution".to_owned());
             }
@@ -662,12 +662,12 @@ fn told_the_truth(
 
 fn ending_of(ended: ExecutionEnd, n: usize) -> Ending {
     match ended {
-        ExecutionEnd::Completed => Ending::Completed(answer_by(who(n)).into()),
+        ExecutionEnd::Completed => Ending::Completed(respond_by(who(n)).into()),
         ExecutionEnd::Tombstone => {
             Ending::Tombstone { status: 201, reason: TombstoneReason::TooLarge }
         }
         ExecutionEnd::Unknown | ExecutionEnd::Not => {
-            Ending::Unknown { reason: UnknownReason::UpstreamTimeout, answer: None }
+            Ending::Unknown { reason: UnknownReason::UpstreamTimeout, response: None }
         }
     }
 }
@@ -689,7 +689,7 @@ fn who(place: usize) -> AttemptId {
 }
 
 impl Stage {
-    /// Whether a command is under way whose answer is waited for.
+    /// Whether a command is under way whose response is waited for.
     fn waits(self) -> bool {
         match self {
             Self::Reserving | Self::Dispatching | Self::Finishing | Self::Releasing => true,

@@ -31,8 +31,8 @@ pub enum Mutant {
     DispatchWithoutClaim,
     /// Store: finish does not compare the claim.
     FinishWithoutClaim,
-    /// Store: an answer that comes when the record is unknown is refused.
-    LateAnswerRefused,
+    /// Store: a response that comes when the record is unknown is refused.
+    LateResponseRefused,
     /// Store: release does not compare the owner.
     ReleaseWithoutOwner,
     /// Store: the owner cannot release a record that became unknown by lease expiry.
@@ -41,9 +41,9 @@ pub enum Mutant {
     ReassertWithoutDeadline,
     /// Store: a resolution does not compare the fence.
     ResolveWithoutFence,
-    /// Gateway: releases when the call ended without an answer.
+    /// Gateway: releases when the call ended without a response.
     ReleasesAfterTimeOut,
-    /// Gateway: calls the upstream again when the call ended without an answer.
+    /// Gateway: calls the upstream again when the call ended without a response.
     CallsAgainAfterTimeOut,
     /// Gateway: two-phase, sends without a dispatch.
     SendsWithoutGo,
@@ -53,8 +53,8 @@ pub enum Mutant {
     NoDeadlineOnRetry,
     /// Gateway: the same on a hold route whose key an operator frees.
     NoDeadlineWithOperator,
-    /// Gateway: counts its lease from the answer and not from before the command.
-    LeaseFromAnswer,
+    /// Gateway: counts its lease from the response and not from before the command.
+    LeaseFromResponse,
     /// Gateway: counts its lease from the last time it asked, though an earlier copy may have
     /// landed first, while it waited for a busy key.
     LeaseFromLastAsk,
@@ -72,7 +72,7 @@ pub enum Mutant {
     EndBeforeRecord,
     /// Stream: sends the end although the store refused the ending.
     EndAlthoughSuperseded,
-    /// Stream: stores what it has of a broken stream as the answer.
+    /// Stream: stores what it has of a broken stream as the response.
     BrokenIsCompleted,
     /// Stream: releases the key of a broken stream.
     BrokenIsReleased,
@@ -111,7 +111,7 @@ pub const MUTANTS: [(Mutant, &str, Setup); 43] = [
     (Mutant::FenceStays, "a take-over keeps the fence", RETRY_ONE),
     (Mutant::DispatchWithoutClaim, "dispatch does not compare the claim", HOLD_TWO),
     (Mutant::FinishWithoutClaim, "finish does not compare the claim", RETRY_ONE),
-    (Mutant::LateAnswerRefused, "a late answer is refused", HOLD_ONE),
+    (Mutant::LateResponseRefused, "a late answer is refused", HOLD_ONE),
     (Mutant::ReleaseWithoutOwner, "release does not compare the owner", HOLD_ONE),
     (Mutant::ReleaseRefusesUnknown, "an owner cannot free what its lease made unknown", HOLD_ONE),
     (Mutant::ReassertWithoutDeadline, "reassert has no deadline", OPERATOR_ONE),
@@ -122,7 +122,7 @@ pub const MUTANTS: [(Mutant, &str, Setup); 43] = [
     (Mutant::SendsWhenLost, "two-phase sends when told lost", HOLD_TWO),
     (Mutant::NoDeadlineOnRetry, "no look at the lease before the first byte, retry", RETRY_ONE),
     (Mutant::NoDeadlineWithOperator, "the same, with an operator", OPERATOR_ONE),
-    (Mutant::LeaseFromAnswer, "the lease is counted from the answer", RETRY_ONE),
+    (Mutant::LeaseFromResponse, "the lease is counted from the answer", RETRY_ONE),
     (Mutant::LeaseFromLastAsk, "the lease is counted from the last ask", RETRY_WAITING),
     (Mutant::NoBackgroundRelease, "a reserve without an answer is not given back", HOLD_ONE),
     (Mutant::WaitForgetsLostCopy, "waiting forgets a lost reserve", HOLD_ONE),

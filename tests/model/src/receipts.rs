@@ -40,7 +40,7 @@ enum Request {
     OnItsWay,
     /// Its transaction has inserted the receipt.
     Open,
-    /// It has the answer of this request, with the receipt as it is stored.
+    /// It has the response of this request, with the receipt as it is stored.
     Answered(IsOther),
     /// Refused before the handler, as with 429.
     Refused,
@@ -219,7 +219,7 @@ impl World {
         }
     }
 
-    /// `None` while the last request has no answer.
+    /// `None` while the last request has no response.
     fn read(&mut self, n: usize, mutant: Option<Mutant>) -> Option<Stage> {
         let Attempt { is_other, is_in_doubt, sends, requests, .. } = self.attempts[n];
         let ending = match requests[usize::from(sends - 1)] {

@@ -29,9 +29,9 @@ pub struct Setup {
     pub other: bool,
     /// An operator settles the key, and calls that outlive their record reassert it.
     pub operator: bool,
-    /// The upstream's answer may be one that cannot be kept.
+    /// The upstream's response may be one that cannot be kept.
     pub tombstones: bool,
-    /// The upstream's answers are streams, and an attempt that finds the key busy may join one.
+    /// The upstream's responses are streams, and an attempt that finds the key busy may join one.
     pub streams: bool,
     /// How often each attempt may send a command again.
     pub resends: u8,

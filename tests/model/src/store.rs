@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use oncegate_core::invariants::{self, Step};
 use oncegate_core::{
-    Answer, Claim, Event, Fence, Fingerprint, FinishVerdict, Next, OnUnknown, OwnerToken, Record,
-    ReserveVerdict, State, Timestamp, TombstoneReason, UnknownReason, Verdict, transition,
+    Claim, Event, Fence, Fingerprint, FinishVerdict, Next, OnUnknown, OwnerToken, Record,
+    ReserveVerdict, State, StoredResponse, Timestamp, TombstoneReason, UnknownReason, Verdict,
+    transition,
 };
 
 use crate::mutants::Mutant;
@@ -121,7 +122,7 @@ fn decide(mutant: Option<Mutant>, record: Option<&Record>, event: &Event) -> (Ne
                 release.owner = token(AttemptId::MAX);
             }
         }
-        (Mutant::LateAnswerRefused, Event::Finish(_)) => {
+        (Mutant::LateResponseRefused, Event::Finish(_)) => {
             if matches!(record.state, State::Unknown { .. }) {
                 return (Next::Keep, Verdict::Finish(FinishVerdict::Superseded));
             }
@@ -172,14 +173,14 @@ pub(crate) fn fingerprint(other: bool) -> Fingerprint {
     Fingerprint { version: 1, digest: [u8::from(other); 32] }
 }
 
-/// The answer of one execution: no two are alike.
-pub(crate) fn answer_by(who: AttemptId) -> Answer {
-    Answer { status: 201, headers: Vec::new(), body: vec![who] }
+/// The response of one execution: no two are alike.
+pub(crate) fn respond_by(who: AttemptId) -> StoredResponse {
+    StoredResponse { status: 201, headers: Vec::new(), body: vec![who] }
 }
 
-/// Whose execution an answer is of.
-pub(crate) fn executor_of(answer: &Answer) -> AttemptId {
-    answer.body.first().copied().unwrap_or(AttemptId::MAX)
+/// Whose execution a response is of.
+pub(crate) fn executor_of(response: &StoredResponse) -> AttemptId {
+    response.body.first().copied().unwrap_or(AttemptId::MAX)
 }
 
 pub(crate) fn small(fence: Fence) -> u16 {
@@ -209,7 +210,7 @@ fn record_of(kept: ModelRecord) -> Record {
         state: match kept.state {
             RecordState::Claimed(left) => State::Claimed { lease_until: moment(left) },
             RecordState::Dispatched(left) => State::Dispatched { lease_until: moment(left) },
-            RecordState::Completed(by) => State::Completed { at: NOW, answer: answer_by(by) },
+            RecordState::Completed(by) => State::Completed { at: NOW, response: respond_by(by) },
             RecordState::Tombstone => {
                 State::Tombstone { at: NOW, status: 201, reason: TombstoneReason::TooLarge }
             }
@@ -220,7 +221,7 @@ fn record_of(kept: ModelRecord) -> Record {
                 } else {
                     UnknownReason::UpstreamTimeout
                 },
-                answer: None,
+                response: None,
             },
         },
     }
@@ -234,7 +235,7 @@ fn kept_of(record: &Record) -> ModelRecord {
         state: match &record.state {
             State::Claimed { lease_until } => RecordState::Claimed(ticks_left(*lease_until)),
             State::Dispatched { lease_until } => RecordState::Dispatched(ticks_left(*lease_until)),
-            State::Completed { answer, .. } => RecordState::Completed(executor_of(answer)),
+            State::Completed { response, .. } => RecordState::Completed(executor_of(response)),
             // Nothing expires here, and nothing is remembered.
             State::Tombstone { .. } | State::Expired { .. } => RecordState::Tombstone,
             State::Unknown { reason, .. } => {

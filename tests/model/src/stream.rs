@@ -1,4 +1,4 @@
-//! The transitions and invariants of streamed answers.
+//! The transitions and invariants of streamed responses.
 //!
 //! What a gateway has sent of a stream stays in its [`Output`], and any reader may receive any part
 //! of it at any later time, again, or never. That covers readers at the same gateway, and every
@@ -63,9 +63,9 @@ pub(crate) fn actions(
     may(true, StreamAction::Leaves);
     if let Some(record) = world.record.filter(|_| attempt.output.is_none()) {
         let is_same = record.fence == reader.fence || is(Mutant::FallbackWithoutFence);
-        let has_answer = matches!(record.state, RecordState::Completed(_))
+        let has_response = matches!(record.state, RecordState::Completed(_))
             || record.state == RecordState::Tombstone && is(Mutant::FallbackToTombstone);
-        may(is_same && has_answer, StreamAction::ReadsRecord);
+        may(is_same && has_response, StreamAction::ReadsRecord);
     }
 }
 

@@ -50,9 +50,9 @@ pub enum RecordState {
     Claimed(u8),
     /// May have been sent; ticks of the lease that are left.
     Dispatched(u8),
-    /// Finished, with the answer of this execution.
+    /// Finished, with the response of this execution.
     Completed(AttemptId),
-    /// Finished, without an answer.
+    /// Finished, without a response.
     Tombstone,
     /// Unknown, because the lease ended (true) or because its owner said so.
     Unknown {
@@ -83,7 +83,7 @@ pub enum Stage {
     Over,
 }
 
-/// The answer to the command that the attempt waits for.
+/// The response to the command that the attempt waits for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum StoreReply {
     /// The command has not reached the store.
@@ -93,7 +93,7 @@ pub enum StoreReply {
     Proceed(u16),
     /// Reserve: somebody is executing.
     Busy,
-    /// Reserve: an answer for the client.
+    /// Reserve: a response for the client.
     ActionDisplay,
     /// Dispatch: send.
     Go,
@@ -107,23 +107,23 @@ pub enum ExecutionEnd {
     /// Not yet.
     #[default]
     Not,
-    /// With an answer to keep.
+    /// With a response to keep.
     Completed,
-    /// With an answer that cannot be kept.
+    /// With a response that cannot be kept.
     Tombstone,
     /// With an unknown outcome.
     Unknown,
 }
 
-/// The request on its way to the upstream, and its answer back.
+/// The request on its way to the upstream, and its response back.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Request {
     /// None.
     #[default]
     None,
-    /// May arrive at any time, also when nobody waits for its answer any more.
+    /// May arrive at any time, also when nobody waits for its response any more.
     UnderWay,
-    /// Executed; the answer is on its way.
+    /// Executed; the response is on its way.
     Executed,
 }
 
@@ -138,7 +138,7 @@ pub struct Late {
     pub finish: u8,
     /// Release.
     pub release: u8,
-    /// Reassert; also the current one, since nothing waits for its answer.
+    /// Reassert; also the current one, since nothing waits for its response.
     pub reassert: u8,
     /// Renew, likewise.
     pub renew: u8,
@@ -184,7 +184,7 @@ pub struct Attempt {
     pub other: bool,
     /// Where it stands.
     pub stage: Stage,
-    /// The answer to its current command.
+    /// The response to its current command.
     pub heard: StoreReply,
     /// Its fence, once it heard of one; else 0.
     pub fence: u16,
@@ -196,7 +196,7 @@ pub struct Attempt {
     pub resends_left: u8,
     /// How often it may still renew.
     pub renewals_left: u8,
-    /// An earlier copy of its reserve got no answer and may still arrive.
+    /// An earlier copy of its reserve got no response and may still arrive.
     pub copy_lost: bool,
     /// How its execution ended.
     pub ended: ExecutionEnd,
@@ -208,7 +208,7 @@ pub struct Attempt {
     pub background: bool,
     /// The upstream executed its request.
     pub executed: bool,
-    /// Its client was shown the upstream's answer.
+    /// Its client was shown the upstream's response.
     pub shown: bool,
     /// The stream of its execution.
     pub output: Option<Output>,
@@ -227,7 +227,7 @@ pub enum Operator {
     Decided {
         /// The reservation.
         fence: u16,
-        /// Done with the answer of this execution; else it never happened.
+        /// Done with the response of this execution; else it never happened.
         done: Option<AttemptId>,
         /// Copies of the command under way.
         copies: u8,

@@ -1,4 +1,4 @@
-//! The clients. Each keeps its request, and sends it to one gateway after the other until it has a final answer.
+//! The clients. Each keeps its request, and sends it to one gateway after the other until it has a final response.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
 use oncegate_test_support::wait::until;
-use oncegate_test_support::{Answer, Connection, Gate, Request};
+use oncegate_test_support::{Connection, Gate, Request, Response};
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::Semaphore;
@@ -106,7 +106,7 @@ impl Clients {
         stream::iter(orders).for_each_concurrent(ORDERS_AT_ONCE, place).await;
     }
 
-    /// Repeats every order, as if its client had missed the answer. A record that the store has lost shows now.
+    /// Repeats every order, as if its client had missed the response. A record that the store has lost shows now.
     pub async fn repeat_all(&self) {
         self.place_all(self.histories().into_iter().map(|history| history.order)).await;
     }
@@ -137,17 +137,17 @@ impl Clients {
         Shoppers { ended, enough, tasks }
     }
 
-    /// Retries until there is a final answer, and leaves that out of the count.
+    /// Retries until there is a final response, and leaves that out of the count.
     pub async fn ask(&self, order: &Order) -> Option<Ending> {
         let retrying = async {
             let mut is_retry = false;
             loop {
                 let _slot = if is_retry { self.retry_slots.acquire().await.ok() } else { None };
-                let answer = self.attempt(order, is_retry).await;
-                if let Some(ending) = answer.as_ref().and_then(|answer| self.ending(answer)) {
+                let response = self.attempt(order, is_retry).await;
+                if let Some(ending) = response.as_ref().and_then(|response| self.ending(response)) {
                     return ending;
                 }
-                is_retry |= answer.is_none_or(|answer| answer.status != 503);
+                is_retry |= response.is_none_or(|response| response.status != 503);
                 let pause = rand::random_range(self.retries.pause_ms.clone());
                 sleep(Duration::from_millis(pause)).await;
             }
@@ -170,7 +170,7 @@ impl Clients {
         self.statuses.lock().clone()
     }
 
-    async fn attempt(&self, order: &Order, is_retry: bool) -> Option<Answer> {
+    async fn attempt(&self, order: &Order, is_retry: bool) -> Option<Response> {
         let _slot = self.request_slots.acquire().await;
         let gateway = self.edit(order, |history| {
             history.attempts += 1;
@@ -182,24 +182,24 @@ impl Clients {
             .header(GATEWAY, gateway.number.to_string())
             .header(SENT, self.journal.now().as_millis().to_string());
         let patience = self.retries.timeouts[usize::from(rand::random::<bool>())];
-        let answer = timeout(patience, send(gateway.address, &request)).await;
-        let answer = answer.ok().and_then(Result::ok);
+        let response = timeout(patience, send(gateway.address, &request)).await;
+        let response = response.ok().and_then(Result::ok);
         self.edit(order, |history| history.first_attempt_at = None);
-        let seen = answer.as_ref().map(|it| (it.status, it.outcome().unwrap_or_default()));
+        let seen = response.as_ref().map(|it| (it.status, it.outcome().unwrap_or_default()));
         *self.statuses.lock().entry(seen.map(|(status, _)| status)).or_default() += 1;
         self.journal.note(format_args!("order {}: {seen:?} at #{}", order.number, gateway.number));
-        answer
+        response
     }
 
     /// `None` if the client must retry.
-    fn ending(&self, answer: &Answer) -> Option<Ending> {
-        let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+    fn ending(&self, response: &Response) -> Option<Ending> {
+        let body: Value = serde_json::from_slice(&response.body).unwrap_or_default();
         let awaits_settling = self.retries.awaits_settling;
-        match (answer.status, answer.outcome()) {
+        match (response.status, response.outcome()) {
             (_, Some("unknown")) => (!awaits_settling).then_some(Ending::Unknown),
-            // 200 is the answer of a probe.
+            // 200 is the response of a probe.
             (status, outcome) if status == 201 || (status == 200 && awaits_settling) => {
-                let location = answer.header("Location").map(str::to_owned);
+                let location = response.header("Location").map(str::to_owned);
                 let is_stored = outcome != Some("not-stored");
                 Some(Ending::Served { success: Success { body, location }, is_stored })
             }
@@ -207,7 +207,7 @@ impl Clients {
                 Some(Ending::NotKept)
             }
             (302 | 409 | 429 | 500.., outcome) if outcome != Some("replayed") => None,
-            (status, _) => Some(Ending::Failed(status, answer.text())),
+            (status, _) => Some(Ending::Failed(status, response.text())),
         }
     }
 
@@ -244,8 +244,8 @@ impl Shoppers {
 }
 
 /// Sends a request once, on a new connection.
-pub async fn send(server: SocketAddr, request: &Request) -> io::Result<Answer> {
+pub async fn send(server: SocketAddr, request: &Request) -> io::Result<Response> {
     let mut connection = Connection::try_to(server).await?;
     connection.send(request).await?;
-    connection.answer(request.method()).await
+    connection.response(request.method()).await
 }

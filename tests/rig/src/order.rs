@@ -40,7 +40,7 @@ pub fn number_in(body: &[u8]) -> usize {
     body["order"].as_u64().expect("the upstream gets only orders") as usize
 }
 
-/// An answer that names the order, and differs for each execution.
+/// A response that names the order, and differs for each execution.
 pub fn reply(request: &Execution) -> Reply {
     let body = json!({ "order": number_in(&request.body), "run": request.run });
     Reply::status(201).json(&body.to_string())

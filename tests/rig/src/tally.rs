@@ -10,7 +10,7 @@ use crate::order::Order;
 /// How many wrong orders of each kind are printed.
 const EXAMPLES_MAX: usize = 5;
 
-/// The upstream's answer to an order, or to a probe for it.
+/// The upstream's response to an order, or to a probe for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Success {
     /// Its JSON.
@@ -19,7 +19,7 @@ pub struct Success {
     pub location: Option<String>,
 }
 
-/// An answer after which a client stops.
+/// A response after which a client stops.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ending {
     /// The order has run.
@@ -33,7 +33,7 @@ pub enum Ending {
     NotKept,
     /// The gateway said that the outcome is unknown.
     Unknown,
-    /// The status and body of any other final answer.
+    /// The status and body of any other final response.
     Failed(u16, String),
 }
 
@@ -65,14 +65,14 @@ pub struct Tally {
     pub effects: usize,
     /// Orders with more effects than they may have.
     pub twice: usize,
-    /// Orders with a client that has no final answer or a wrong one. A success without an effect is wrong.
+    /// Orders with a client that has no final response or a wrong one. A success without an effect is wrong.
     pub lost: usize,
     /// Orders with a client that ended with an unknown outcome.
     pub unknown: usize,
 }
 
 impl Tally {
-    /// For orders that may run once, and whose answers have their number. `executed` has it for each effect.
+    /// For orders that may run once, and whose responses have their number. `executed` has it for each effect.
     pub fn of(histories: &[History], executed: impl Iterator<Item = usize>) -> Self {
         let (mut tally, mut effects) = (Self::default(), HashMap::<usize, usize>::new());
         executed.for_each(|number| *effects.entry(number).or_default() += 1);

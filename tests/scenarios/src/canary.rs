@@ -20,14 +20,14 @@ const CANARIES: &[&str] = &[
     "canary-credential-77aa",
     "canary-cookie-90cf",
     "canary-request-body-3e21",
-    ANSWER,
+    RESPONSE,
     "canary-query-1f6e",
     "canary-secret-0a9b0a9b0a9b0a9b0a9b",
     "canary-probe-secret-61f2",
 ];
 
 /// The only canary that a record may contain.
-const ANSWER: &str = "canary-answer-body-c4d8";
+const RESPONSE: &str = "canary-answer-body-c4d8";
 
 /// A leaked secret.
 #[derive(Debug)]
@@ -126,11 +126,11 @@ async fn exercise(gateway: &Gateway, upstream: &Upstream) {
         if key.contains("-lost") {
             Reply::nothing(End::Reset)
         } else if key.contains("-garbled") {
-            Reply::raw(format!("HTTP/1.1 {ANSWER}\r\n\r\n"))
+            Reply::raw(format!("HTTP/1.1 {RESPONSE}\r\n\r\n"))
         } else if key.contains("-failed") {
-            Reply::status(500).body(ANSWER)
+            Reply::status(500).body(RESPONSE)
         } else {
-            let body = format!("{{\"iban\":\"{ANSWER}\"}}");
+            let body = format!("{{\"iban\":\"{RESPONSE}\"}}");
             Reply::status(201).header("Set-Cookie", "session=canary-cookie-90cf").json(&body)
         }
     });
@@ -170,10 +170,10 @@ async fn operate(gateway: &Gateway, upstream: &Upstream, search: &mut Search) {
     search.look("a search", &found);
     let identity = found.split('"').find(|text| text.len() == 64).expect("an identity");
     search.look("a record", &gateway.ask(&format!("/keys/{identity}")).await.text());
-    let answer = format!(
-        "{{\"outcome\":\"completed\",\"by\":\"ana\",\"answer\":{{\"status\":201,\"headers\":[[\"x-a\",\"{ANSWER}\"]],\"body\":\"{ANSWER}\"}}}}"
+    let response = format!(
+        "{{\"outcome\":\"completed\",\"by\":\"ana\",\"answer\":{{\"status\":201,\"headers\":[[\"x-a\",\"{RESPONSE}\"]],\"body\":\"{RESPONSE}\"}}}}"
     );
-    let resolved = gateway.resolve(identity, &answer).await;
+    let resolved = gateway.resolve(identity, &response).await;
     assert_eq!(resolved.status, 200, "{resolved:?}");
     search.look("a resolution", &resolved.text());
     let forgotten = keys(gateway, "forget", &[identity, "--by", "ana"]);
@@ -236,9 +236,9 @@ pub async fn search() -> Search {
     assert!(names.lines().count() >= 5, "{names}");
     search.look("the names of Redis keys", &names);
     let kept = contents(&store, &names);
-    assert!(kept.contains(ANSWER), "the search must be able to find: {kept}");
+    assert!(kept.contains(RESPONSE), "the search must be able to find: {kept}");
     // Only a digest of the request is stored. The response is stored in full.
-    let sent: Vec<&'static str> = CANARIES.iter().copied().filter(|c| *c != ANSWER).collect();
+    let sent: Vec<&'static str> = CANARIES.iter().copied().filter(|c| *c != RESPONSE).collect();
     search.look_for(&sent, "the records", &kept);
 
     store.server().kill();

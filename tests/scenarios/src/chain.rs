@@ -6,13 +6,13 @@
 //!
 //! Three real HTTP services, and in three of the four scenarios an Oncegate process in front of
 //! `orders` and one in front of `payments`, both on one real Redis. Everybody behaves well:
-//! `edge` and `orders` give up on a slow answer and ask once more, as every client library does,
+//! `edge` and `orders` give up on a slow response and ask once more, as every client library does,
 //! and finish what they began when their own caller has left. `payments` does the work first and
-//! answers late, so what gets lost is always the answer of finished work.
+//! answers late, so what gets lost is always the response of finished work.
 //!
 //! The delays are the same in all scenarios:
 //!
-//! | who | waits for an answer | then pauses | and asks |
+//! | who | waits for a response | then pauses | and asks |
 //! |---|---|---|---|
 //! | `edge` → `orders` | 600 ms | 1600 ms | once more |
 //! | `orders` → `payments` | 1200 ms | 600 ms | once more |
@@ -31,9 +31,9 @@
 //! 4000                            orders asks again (2.2)      charge 4
 //! ```
 //!
-//! With one key, the attempt 1.2 finds the answer that came at 1500, `orders` finishes at about
+//! With one key, the attempt 1.2 finds the response that came at 1500, `orders` finishes at about
 //! 1800, and the second attempt of `edge` at 2200 is answered from the record: the caller gets
-//! its answer on that attempt. Between an answer being stored and being asked for lie at least
+//! its response on that attempt. Between a response being stored and being asked for lie at least
 //! 300 ms, which is what a slow machine may lose without changing the outcome.
 //!
 //! In the end, when nothing moves any more and `payments` answers at once again, the caller asks
@@ -73,7 +73,7 @@ const EDGE: RetryPolicy = RetryPolicy { timeout: ms(600), pause: ms(1600) };
 const ORDERS: RetryPolicy = RetryPolicy { timeout: ms(1200), pause: ms(600) };
 
 /// How long after the charge `payments` answers.
-const PAYMENTS_ANSWERS_AFTER: Duration = ms(1500);
+const PAYMENTS_RESPONDS_AFTER: Duration = ms(1500);
 
 /// A debug build takes long for a large plugin on a busy machine, even when most of it is compiled.
 const PLUGIN_TIMEOUT: Duration = Duration::from_secs(600);
@@ -187,7 +187,7 @@ pub struct Scenario {
 pub struct CallerResponse {
     /// The status.
     pub status: u16,
-    /// On which attempt of `edge` it came; `None` when all attempts ended without an answer.
+    /// On which attempt of `edge` it came; `None` when all attempts ended without a response.
     pub attempt: Option<usize>,
     /// The outcome that the gateway reported, if there is a gateway.
     pub outcome: Option<String>,
@@ -338,14 +338,14 @@ impl Chain {
         let key = HeaderValue::from_static("\"purchase-1\"");
         let key = (self.keys == Keys::PerIntent).then_some(key);
         let begun = Instant::now();
-        let answer = call(self.edge.address, "/buy", key, PURCHASE, CALLER_TIMEOUT).await;
-        let answer = answer.context("edge did not answer the caller")?;
+        let response = call(self.edge.address, "/buy", key, PURCHASE, CALLER_TIMEOUT).await;
+        let response = response.context("edge did not answer the caller")?;
         let text = |name: &str| {
-            let value = answer.headers().get(name)?;
+            let value = response.headers().get(name)?;
             value.to_str().ok().map(str::to_owned)
         };
         Ok(CallerResponse {
-            status: answer.status().as_u16(),
+            status: response.status().as_u16(),
             attempt: text("x-attempt").and_then(|text| text.parse().ok()),
             outcome: text("idempotency-status"),
             after: begun.elapsed(),
@@ -408,7 +408,7 @@ fn policy(
     policy.plugin("own", &component.display().to_string(), "{}")
 }
 
-/// `edge`: asks `orders`, and once more when no good answer comes in time.
+/// `edge`: asks `orders`, and once more when no good response comes in time.
 async fn buy(keys: Keys, orders: SocketAddr, request: Request<Bytes>) -> Response<Full<Bytes>> {
     let received = request.headers().get(KEY);
     let body = text(request.body());
@@ -419,30 +419,30 @@ async fn buy(keys: Keys, orders: SocketAddr, request: Request<Bytes>) -> Respons
         }
         let key = keys.of_attempt(received);
         last = call(orders, "/order", key, &body, EDGE.timeout).await;
-        if let Some(answer) = &last
-            && answer.status().is_success()
+        if let Some(response) = &last
+            && response.status().is_success()
         {
-            return relayed(answer, attempt);
+            return relayed(response, attempt);
         }
     }
     match last {
-        Some(answer) => relayed(&answer, ATTEMPTS),
+        Some(response) => relayed(&response, ATTEMPTS),
         None => plain(StatusCode::GATEWAY_TIMEOUT, "{\"error\":\"orders did not answer\"}"),
     }
 }
 
-/// An answer of `orders` for the caller, with the attempt it came on.
-fn relayed(answer: &Response<Bytes>, attempt: usize) -> Response<Full<Bytes>> {
-    let mut relayed = plain(answer.status(), &text(answer.body()));
+/// A response of `orders` for the caller, with the attempt it came on.
+fn relayed(response: &Response<Bytes>, attempt: usize) -> Response<Full<Bytes>> {
+    let mut relayed = plain(response.status(), &text(response.body()));
     let headers = relayed.headers_mut();
     headers.insert("x-attempt", HeaderValue::from(attempt));
-    if let Some(outcome) = answer.headers().get("idempotency-status") {
+    if let Some(outcome) = response.headers().get("idempotency-status") {
         headers.insert("idempotency-status", outcome.clone());
     }
     relayed
 }
 
-/// `orders`: asks `payments`, and once more when no good answer comes in time.
+/// `orders`: asks `payments`, and once more when no good response comes in time.
 async fn order(keys: Keys, payments: SocketAddr, request: Request<Bytes>) -> Response<Full<Bytes>> {
     let received = request.headers().get(KEY);
     // Made from the purchase alone, so that every attempt asks for the same thing.
@@ -452,11 +452,11 @@ async fn order(keys: Keys, payments: SocketAddr, request: Request<Bytes>) -> Res
             tokio::time::sleep(ORDERS.pause).await;
         }
         let key = keys.passed_on(received);
-        let answer = call(payments, "/charge", key, &charge, ORDERS.timeout).await;
-        if let Some(answer) = answer
-            && answer.status().is_success()
+        let response = call(payments, "/charge", key, &charge, ORDERS.timeout).await;
+        if let Some(response) = response
+            && response.status().is_success()
         {
-            let body = format!("{{\"ordered\":{}}}", text(answer.body()));
+            let body = format!("{{\"ordered\":{}}}", text(response.body()));
             return plain(StatusCode::CREATED, &body);
         }
     }
@@ -486,7 +486,7 @@ impl Ledger {
 async fn pay(ledger: Arc<Ledger>, request: Request<Bytes>) -> Response<Full<Bytes>> {
     let number = ledger.charge(request.headers().get(KEY));
     if ledger.late.load(Ordering::SeqCst) {
-        tokio::time::sleep(PAYMENTS_ANSWERS_AFTER).await;
+        tokio::time::sleep(PAYMENTS_RESPONDS_AFTER).await;
     }
     plain(StatusCode::CREATED, &format!("{{\"charge\":{number}}}"))
 }
@@ -530,7 +530,7 @@ async fn exchange(
     let stream = TcpStream::connect(peer).await?;
     let (mut sender, connection) = client::handshake(TokioIo::new(stream)).await?;
     // Not spawned, so that dropping this call closes the connection.
-    let answer = async {
+    let response = async {
         let response = sender.send_request(request(peer, path, key, body)?).await?;
         let (head, body) = response.into_parts();
         Ok(Response::from_parts(head, body.collect().await?.to_bytes()))
@@ -540,7 +540,7 @@ async fn exchange(
         std::future::pending().await
     };
     tokio::select! {
-        answer = answer => answer,
+        response = response => response,
         never = connection => never,
     }
 }
@@ -607,7 +607,7 @@ where
         let service = service_fn(move |request| finish(handler.clone(), busy.clone(), request));
         let connection = server::Builder::new().serve_connection(TokioIo::new(stream), service);
         connections.spawn(async move {
-            // A caller that left before its answer is no error of this service.
+            // A caller that left before its response is no error of this service.
             let _ = connection.await;
         });
     }

@@ -36,7 +36,7 @@ use self::service::Service;
 
 /// The longest time of faults. The history and the gateways' logs are held in memory.
 pub const DURATION_MAX: Duration = Duration::from_secs(1800);
-/// How long the clients may need for their final answers after the last fault. Only a failing run reaches it.
+/// How long the clients may need for their final responses after the last fault. Only a failing run reaches it.
 const SETTLING_MAX: Duration = Duration::from_secs(240);
 
 /// One run.
@@ -101,7 +101,7 @@ impl Chaos {
                 orders.join_all().await;
                 rig.clients.repeat_all().await;
             };
-            // An order without a final answer is the verdict's business.
+            // An order without a final response is the verdict's business.
             drop(tokio::time::timeout(SETTLING_MAX, finish).await);
             anyhow::Ok(())
         };

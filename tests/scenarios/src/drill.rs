@@ -28,7 +28,7 @@ use tokio::task::JoinSet;
 use self::operator::{ERASING, MOVING, Operator, RUNBOOK};
 use self::upstream::Upstream;
 
-/// The caller whose answers are erased. It has orders in the crash, and none after it.
+/// The caller whose responses are erased. It has orders in the crash, and none after it.
 const ERASED_CALLER: &str = "account-0";
 const CALLERS: usize = 20;
 /// What the export lacks with [`Drill::has_mistake`]. Ten of them were executed.
@@ -144,7 +144,7 @@ impl Day {
         self.move_store(&shoppers).await?;
         shoppers.stop().await;
         retrying.join_all().await;
-        // An order without a final answer is the verdict's business.
+        // An order without a final response is the verdict's business.
         if self.rig.clients.histories().iter().all(|history| !history.endings.is_empty()) {
             self.erase().await?;
             self.repeat_all().await?;
@@ -246,11 +246,11 @@ impl Day {
         const APPLY: &str = "oncegate keys erase --config policies/ --scope - --apply --by ana \
                              --note DSR-17 < credential.txt";
         println!("== a caller is erased");
-        let answers =
+        let responses =
             self.rig.clients.histories().into_iter().filter(|it| {
                 is_erased(&it.order) && matches!(it.endings[0], Ending::Served { .. })
             });
-        let expected = format!(": {} answers, 0 kept keys\n", answers.count());
+        let expected = format!(": {} answers, 0 kept keys\n", responses.count());
         self.operator.save("credential.txt", &format!("{ERASED_CALLER}\n"))?;
         for command in [COUNT, APPLY] {
             let said = self.operator.command(ERASING, command)?.run().await?;
@@ -259,7 +259,7 @@ impl Day {
         Ok(())
     }
 
-    /// Each order must get the same final answer, or none that is kept if its caller was erased.
+    /// Each order must get the same final response, or none that is kept if its caller was erased.
     async fn repeat_all(&self) -> Result<()> {
         println!("== each client repeats its request once more");
         within(self.drill.size.patience, "the repeats", self.rig.clients.repeat_all()).await;

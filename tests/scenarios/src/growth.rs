@@ -122,7 +122,7 @@ pub const ROWS: &[Scenario] = &[
         what: "peak memory of large answers that end together, by operations",
         usual: 50,
         may: May::Stay,
-        measure: |operations| Box::pin(oncegate_test_support::large::large_answers(operations)),
+        measure: |operations| Box::pin(oncegate_test_support::large::large_responses(operations)),
     },
     Scenario {
         id: "E100",

@@ -24,8 +24,8 @@ use crate::{chain, twins};
 /// Those whose plugins also serve the chain experiment: one of each kind of runtime.
 const IN_THE_CHAIN: [&str; 3] = ["go", "typescript", "python"];
 
-/// Those with a template for plugins that know the answers of an upstream.
-const WITH_ANSWERS: [&str; 2] = ["go", "c"];
+/// Those with a template for plugins that know the responses of an upstream.
+const WITH_RESPONSES: [&str; 2] = ["go", "c"];
 
 /// Those whose templates also serve a payment and a refund. A gateway compiles them in a moment.
 const WITH_REFUND: [&str; 2] = ["c", "assemblyscript"];
@@ -166,14 +166,14 @@ impl PluginBuilder {
         Ok(format!("{language}: {tally}"))
     }
 
-    /// Builds the template for plugins that know the answers of an upstream, in the languages that have it.
-    pub fn knows_answers(&self, language: &str) -> Result<Option<String>> {
-        if !WITH_ANSWERS.contains(&language) {
+    /// Builds the template for plugins that know the responses of an upstream, in the languages that have it.
+    pub fn knows_responses(&self, language: &str) -> Result<Option<String>> {
+        if !WITH_RESPONSES.contains(&language) {
             return Ok(None);
         }
         let name = format!("{language}-answers");
         Project::new(&self.0, &name, &["--lang", language, "--answers"])?.begin()?;
-        checks::compare_answers(&self.0, &name)?;
+        checks::compare_responses(&self.0, &name)?;
         Ok(Some(format!("{language} also says what answers mean, and asks about lost ones")))
     }
 

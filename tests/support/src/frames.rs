@@ -97,7 +97,7 @@ fn length(block: &mut Vec<u8>, length: usize) {
 /// How the gateway answered or ended a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StreamEnd {
-    /// With an answer on the stream.
+    /// With a response on the stream.
     Answered,
     /// By resetting the stream; holds the error code.
     Reset(u32),

@@ -19,10 +19,10 @@ use tempfile::TempDir;
 use tokio::net::unix::pipe;
 use tokio::sync::{Mutex, OnceCell, OwnedMutexGuard, watch};
 
-use crate::answer::Answer;
 use crate::http1::{Connection, Request};
 use crate::http2;
 use crate::process::{Process, Signal};
+use crate::response::Response;
 use crate::store::Store;
 use crate::usage;
 use crate::wait::{PATIENCE, patiently, until, within};
@@ -298,9 +298,9 @@ impl Gateway {
         Connection::to(self.listener).await
     }
 
-    /// Sends one request over a connection of its own and reads the answer.
+    /// Sends one request over a connection of its own and reads the response.
     #[track_caller]
-    pub fn send(&self, request: Request) -> impl Future<Output = Answer> + Send + use<> {
+    pub fn send(&self, request: Request) -> impl Future<Output = Response> + Send + use<> {
         let peer = self.listener;
         let what = format!("an answer to {} {}", request.method(), request.target());
         patiently(&what, async move { Connection::to(peer).await.exchange(&request).await })
@@ -308,25 +308,25 @@ impl Gateway {
 
     /// As [`Gateway::send`], in a task of its own: for a call that must wait for others.
     #[track_caller]
-    pub fn spawn_send(&self, request: Request) -> tokio::task::JoinHandle<Answer> {
+    pub fn spawn_send(&self, request: Request) -> tokio::task::JoinHandle<Response> {
         tokio::spawn(self.send(request))
     }
 
     /// Sends one request over HTTP/2.
-    pub async fn send_h2(&self, request: &Request) -> Answer {
+    pub async fn send_h2(&self, request: &Request) -> Response {
         http2::send(self.listener, request).await
     }
 
     /// Sends a GET to the admin listener.
-    pub async fn ask(&self, path: &str) -> Answer {
+    pub async fn ask(&self, path: &str) -> Response {
         self.admin(&Request::get(path)).await
     }
 
     /// `/status`.
     pub async fn status(&self) -> Value {
-        let answer = self.ask("/status").await;
-        serde_json::from_slice(&answer.body)
-            .unwrap_or_else(|error| panic!("/status is not JSON ({error}): {}", answer.text()))
+        let response = self.ask("/status").await;
+        serde_json::from_slice(&response.body)
+            .unwrap_or_else(|error| panic!("/status is not JSON ({error}): {}", response.text()))
     }
 
     /// The number of the policy generation in force.

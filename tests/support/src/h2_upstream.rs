@@ -16,9 +16,9 @@ use crate::frames::{ACK, END_HEADERS, END_STREAM, FrameSocket, Frames, PREFACE};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reaction {
     /// Executes it: status 200.
-    Answer,
+    Response,
     /// The same, with a 103 ahead of it.
-    HintAndAnswer,
+    HintAndResponse,
     /// RST_STREAM with this code (RFC 9113, 7): 7 is REFUSED_STREAM, 8 is CANCEL.
     Reset(u32),
     /// GOAWAY; the last stream that it names is so many before the request's.
@@ -53,7 +53,7 @@ const STATUS_200: u8 = 0x88;
 const STATUS_103: [u8; 5] = [0x08, 3, b'1', b'0', b'3'];
 
 impl FramedUpstream {
-    /// Reacts to the first request by the first reaction, and so on; to further ones by answers.
+    /// Reacts to the first request by the first reaction, and so on; to further ones by responses.
     pub async fn start(reactions: &[Reaction]) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
         let address = listener.local_addr().expect("a bound socket has an address");
@@ -106,10 +106,10 @@ async fn serve(
             continue;
         }
         let number = arrived.borrow().blocks.len();
-        let reaction = reactions.get(number - 1).copied().unwrap_or(Reaction::Answer);
+        let reaction = reactions.get(number - 1).copied().unwrap_or(Reaction::Response);
         match reaction {
-            Reaction::Answer | Reaction::HintAndAnswer => {
-                if reaction == Reaction::HintAndAnswer {
+            Reaction::Response | Reaction::HintAndResponse => {
+                if reaction == Reaction::HintAndResponse {
                     socket.send(&frame(HEADERS, END_HEADERS, id, &STATUS_103)).await?;
                 }
                 arrived.send_modify(|arrived| arrived.runs += 1);

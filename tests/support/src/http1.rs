@@ -10,7 +10,7 @@ use std::{fmt, io};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::answer::Answer;
+use crate::response::Response;
 use crate::wait::patiently;
 
 /// Header lines in the order of the wire. Names keep their spelling, values their bytes.
@@ -250,15 +250,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         self.wire.stream.shutdown().await
     }
 
-    /// Reads the answer to a request of this method, whole.
-    pub async fn answer(&mut self, method: &str) -> io::Result<Answer> {
-        let mut answer = self.answer_head(method).await?;
-        (answer.body, answer.trailers) = self.wire.body(answer.framing, |_| ()).await?;
-        Ok(answer)
+    /// Reads the response to a request of this method, whole.
+    pub async fn response(&mut self, method: &str) -> io::Result<Response> {
+        let mut response = self.response_head(method).await?;
+        (response.body, response.trailers) = self.wire.body(response.framing, |_| ()).await?;
+        Ok(response)
     }
 
-    /// Reads the answer up to its blank line; the body is empty and still on the wire.
-    pub async fn answer_head(&mut self, method: &str) -> io::Result<Answer> {
+    /// Reads the response up to its blank line; the body is empty and still on the wire.
+    pub async fn response_head(&mut self, method: &str) -> io::Result<Response> {
         let mut informational = Vec::new();
         loop {
             let head = self.wire.head().await?.ok_or(io::ErrorKind::UnexpectedEof)?;
@@ -267,8 +267,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 informational.push(status);
                 continue;
             }
-            let framing = answer_framing(method, status, &head.headers)?;
-            return Ok(Answer {
+            let framing = response_framing(method, status, &head.headers)?;
+            return Ok(Response {
                 status,
                 headers: head.headers,
                 body: Vec::new(),
@@ -286,14 +286,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     /// Sends the request and reads the response, within the default timeout.
     #[track_caller]
-    pub fn exchange(&mut self, request: &Request) -> impl Future<Output = Answer> {
+    pub fn exchange(&mut self, request: &Request) -> impl Future<Output = Response> {
         let what = format!("an answer to {} {}", request.method, request.target);
         patiently(&what, async move {
             // A gateway may reject a request and close before all of it is sent. So try to read a
             // response even if the write failed.
             let sent = self.send(request).await;
-            match self.answer(&request.method).await {
-                Ok(answer) => answer,
+            match self.response(&request.method).await {
+                Ok(response) => response,
                 Err(error) => panic!(
                     "no answer to {} {}: {error} (sent: {sent:?})",
                     request.method, request.target
@@ -309,7 +309,7 @@ fn status_of(start: &str) -> io::Result<u16> {
 }
 
 /// RFC 9112 section 6.3, from the client's side.
-fn answer_framing(method: &str, status: u16, headers: &Headers) -> io::Result<Framing> {
+fn response_framing(method: &str, status: u16, headers: &Headers) -> io::Result<Framing> {
     if method == "HEAD" || status < 200 || status == 204 || status == 304 {
         return Ok(Framing::Empty);
     }

@@ -11,15 +11,15 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
-use crate::answer::Answer;
 use crate::http1::{Framing, Headers, Request};
+use crate::response::Response;
 use crate::wait::patiently;
 
 /// Sends one request on a new connection and reads the whole response.
 ///
 /// Header names are sent in lower case, as HTTP/2 requires.
 #[track_caller]
-pub fn send(peer: SocketAddr, request: &Request) -> impl Future<Output = Answer> {
+pub fn send(peer: SocketAddr, request: &Request) -> impl Future<Output = Response> {
     let what = format!("an HTTP/2 answer to {} {}", request.method(), request.target());
     patiently(&what, async move {
         let sent = async { over(peer, TcpStream::connect(peer).await?, request).await };
@@ -28,29 +28,32 @@ pub fn send(peer: SocketAddr, request: &Request) -> impl Future<Output = Answer>
 }
 
 /// Sends one request on an existing stream and reads the whole response.
-pub async fn over<S>(peer: SocketAddr, stream: S, request: &Request) -> anyhow::Result<Answer>
+pub async fn over<S>(peer: SocketAddr, stream: S, request: &Request) -> anyhow::Result<Response>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let io = TokioIo::new(stream);
     let (mut sender, connection) = http2::handshake(TokioExecutor::new(), io).await?;
     let driver = tokio::spawn(connection);
-    let answer = read(sender.send_request(build(peer, request)?).await?).await;
+    let response = read(sender.send_request(build(peer, request)?).await?).await;
     driver.abort();
-    answer
+    response
 }
 
 /// Sends the whole body before it reads the response. With `Expect`, waits for `100 Continue`, and sends
 /// no body if the final response comes instead. A reset stream is an error.
 #[track_caller]
-pub fn upload(peer: SocketAddr, request: &Request) -> impl Future<Output = anyhow::Result<Answer>> {
+pub fn upload(
+    peer: SocketAddr,
+    request: &Request,
+) -> impl Future<Output = anyhow::Result<Response>> {
     let what = format!("an HTTP/2 answer to {} {}", request.method(), request.target());
     patiently(&what, async move {
         let (sender, connection) = h2::client::handshake(TcpStream::connect(peer).await?).await?;
         let driver = tokio::spawn(connection);
-        let answer = upload_over(sender, build(peer, request)?, request.headers()).await;
+        let response = upload_over(sender, build(peer, request)?, request.headers()).await;
         driver.abort();
-        answer
+        response
     })
 }
 
@@ -58,7 +61,7 @@ async fn upload_over(
     sender: SendRequest<Bytes>,
     request: http::Request<Full<Bytes>>,
     headers: &Headers,
-) -> anyhow::Result<Answer> {
+) -> anyhow::Result<Response> {
     let (mut head, body) = request.into_parts();
     let mut body = body.collect().await?.to_bytes();
     head.headers.insert("content-length", body.len().into());
@@ -91,7 +94,7 @@ async fn upload_over(
     }
     let trailers = stream.trailers().await?.as_ref().map(lines).unwrap_or_default();
     let (status, headers) = (head.status.as_u16(), lines(&head.headers));
-    Ok(Answer { status, headers, body, trailers, framing: Framing::Frames, informational })
+    Ok(Response { status, headers, body, trailers, framing: Framing::Frames, informational })
 }
 
 pub(crate) fn build(
@@ -107,11 +110,11 @@ pub(crate) fn build(
     Ok(message.body(Full::new(Bytes::copy_from_slice(request.content())))?)
 }
 
-async fn read(response: http::Response<hyper::body::Incoming>) -> anyhow::Result<Answer> {
+async fn read(response: http::Response<hyper::body::Incoming>) -> anyhow::Result<Response> {
     let (head, body) = response.into_parts();
     let collected = body.collect().await?;
     let trailers = collected.trailers().map(lines).unwrap_or_default();
-    Ok(Answer {
+    Ok(Response {
         status: head.status.as_u16(),
         headers: lines(&head.headers),
         body: collected.to_bytes().to_vec(),

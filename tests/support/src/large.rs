@@ -61,10 +61,10 @@ pub fn fill_ledger(store: &Store, hours: usize, operations: usize) {
     }
 }
 
-/// The gateway's peak memory with this many answers of 1 MB that end together, and a budget of 64 MiB.
-/// Every answer must arrive whole, and be replayed.
-pub async fn large_answers(operations: usize) -> f64 {
-    const ANSWER: usize = 1_000_000;
+/// The gateway's peak memory with this many responses of 1 MB that end together, and a budget of 64 MiB.
+/// Every response must arrive whole, and be replayed.
+pub async fn large_responses(operations: usize) -> f64 {
+    const RESPONSE: usize = 1_000_000;
     let (upstream, store) = (Upstream::start().await, Store::start(StoreKind::Redis));
     let policy = Policy::payments(&upstream).section("[overload]\nmemory = \"64MiB\"\n");
     let gateway = Launch::new(&store, policy)
@@ -78,23 +78,23 @@ pub async fn large_answers(operations: usize) -> f64 {
     let gate = Gate::new();
     // Answers with and without a length.
     for n in 0..operations {
-        let reply = Reply::status(201).body(vec![b'x'; ANSWER]).held_by(&gate);
+        let reply = Reply::status(201).body(vec![b'x'; RESPONSE]).held_by(&gate);
         upstream.next(if n % 2 == 0 { reply } else { reply.chunked() });
     }
     let request = |n| payment(format!("\"{n}\""));
     let running: Vec<_> = (0..operations).map(|n| gateway.spawn_send(request(n))).collect();
     upstream.until_runs(operations).await;
     gate.open();
-    for answer in running {
-        let answer = answer.await.expect("the client lives");
-        assert_eq!((answer.status, answer.body.len()), (201, ANSWER));
+    for response in running {
+        let response = response.await.expect("the client lives");
+        assert_eq!((response.status, response.body.len()), (201, RESPONSE));
     }
     for n in 0..operations {
         let replay = async || {
-            let answer = gateway.send(request(n)).await;
-            (answer.outcome() == Some("replayed")).then_some(answer.body.len())
+            let response = gateway.send(request(n)).await;
+            (response.outcome() == Some("replayed")).then_some(response.body.len())
         };
-        assert_eq!(until("a replay", replay).await, ANSWER);
+        assert_eq!(until("a replay", replay).await, RESPONSE);
     }
     assert_eq!(upstream.runs(), operations);
     gateway.memory_peak_bytes() as f64

@@ -13,7 +13,6 @@
 //! **Count executions at the upstream.** Never rely on what the gateway reports about itself.
 
 pub mod advice;
-pub mod answer;
 pub mod certificates;
 pub mod findings;
 pub mod frames;
@@ -40,6 +39,7 @@ pub mod receipts;
 pub mod recorder;
 pub mod redis;
 pub mod redis_wire;
+pub mod response;
 pub mod run;
 pub mod score;
 pub mod sender;
@@ -58,11 +58,11 @@ pub mod world;
 mod macros;
 mod port;
 
-pub use answer::Answer;
 pub use gateway::Gateway;
 pub use http1::{Connection, Request};
 pub use policy::{Policy, Route};
 pub use port::Port;
+pub use response::Response;
 pub use store::{Store, StoreKind};
 pub use upstream::{Reply, Upstream};
 pub use wait::Gate;

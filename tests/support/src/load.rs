@@ -27,13 +27,13 @@ impl Load {
             tokio::spawn(async move {
                 let mut connection = Connection::to(address).await;
                 for round in 0.. {
-                    let answer = connection.exchange(&payment(format!("\"{n}-{round}\""))).await;
-                    answer.is_fresh(201);
+                    let response = connection.exchange(&payment(format!("\"{n}-{round}\""))).await;
+                    response.is_fresh(201);
                     paid.fetch_add(1, Ordering::Relaxed);
                     if enough.load(Ordering::Relaxed) {
                         return;
                     }
-                    if answer.header("Connection") == Some("close") {
+                    if response.header("Connection") == Some("close") {
                         connection = Connection::to(address).await;
                     }
                 }

@@ -5,9 +5,9 @@ use std::process::{Command, Output};
 
 use serde_json::Value;
 
-use crate::answer::Answer;
 use crate::gateway::{Gateway, binary};
 use crate::http1::{Connection, Request};
+use crate::response::Response;
 
 /// The exit code and output of a command.
 #[derive(Debug)]
@@ -58,7 +58,7 @@ pub fn without_progress(stderr: &[u8]) -> String {
 
 impl Gateway {
     /// Sends one request to the admin listener. Unless it has a token, it gets the one that the gateway has generated.
-    pub async fn admin(&self, request: &Request) -> Answer {
+    pub async fn admin(&self, request: &Request) -> Response {
         let mut request = request.clone();
         if !request.headers().has("authorization")
             && let Some(token) = self.generated_token().await
@@ -69,15 +69,15 @@ impl Gateway {
     }
 
     /// Sends one request to the admin listener, as it is.
-    pub async fn admin_as_stranger(&self, request: &Request) -> Answer {
+    pub async fn admin_as_stranger(&self, request: &Request) -> Response {
         Connection::to(self.admin_address()).await.exchange(request).await
     }
 
     /// The file with the admin token that the gateway has generated, if it has.
     pub async fn token_file(&self) -> Option<&Path> {
         let file = self.token_file.get_or_init(async || {
-            let answer = self.admin_as_stranger(&Request::get("/token-file")).await;
-            let location: Value = serde_json::from_slice(&answer.body).ok()?;
+            let response = self.admin_as_stranger(&Request::get("/token-file")).await;
+            let location: Value = serde_json::from_slice(&response.body).ok()?;
             location["path"].as_str().map(PathBuf::from)
         });
         file.await.as_deref()
@@ -90,15 +90,15 @@ impl Gateway {
     }
 
     /// Posts a resolution to the admin API.
-    pub async fn resolve(&self, identity: &str, asked: &str) -> Answer {
+    pub async fn resolve(&self, identity: &str, asked: &str) -> Response {
         self.admin(&Request::post(&format!("/keys/{identity}/resolve")).json(asked)).await
     }
 
     /// The records with an unknown outcome, as the admin API lists them.
     pub async fn unknown_keys(&self) -> Vec<Value> {
-        let answer = self.ask("/keys").await;
-        let listed: Value = serde_json::from_slice(&answer.body)
-            .unwrap_or_else(|error| panic!("no list ({error}): {answer:?}"));
+        let response = self.ask("/keys").await;
+        let listed: Value = serde_json::from_slice(&response.body)
+            .unwrap_or_else(|error| panic!("no list ({error}): {response:?}"));
         listed["keys"].as_array().expect("a list").clone()
     }
 

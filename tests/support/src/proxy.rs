@@ -437,7 +437,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_answer_to_the_marked_message_is_cut_at_its_byte() {
+    async fn the_response_to_the_marked_message_is_cut_at_its_byte() {
         let proxy = FaultProxy::start(echo().await);
         for (how, kind) in [
             (How::Close, io::ErrorKind::UnexpectedEof),

@@ -1,4 +1,4 @@
-//! An API that keeps receipts, and whose answers a test can damage after their commit.
+//! An API that keeps receipts, and whose responses a test can damage after their commit.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use crate::{Gateway, Reply, Request, Upstream};
 /// The header of the contract.
 pub const HEADER: &str = "Idempotency-Receipt";
 
-/// What becomes of an answer after its transaction.
+/// What becomes of a response after its transaction.
 type Damage = Box<dyn FnOnce(Reply) -> Reply + Send>;
 
 /// An API that follows the contract.
@@ -25,7 +25,7 @@ struct Books {
     receipts: HashMap<String, (String, usize)>,
     orders: usize,
     damages: Vec<Damage>,
-    answer: Option<Box<dyn Fn(usize) -> Reply + Send>>,
+    response: Option<Box<dyn Fn(usize) -> Reply + Send>>,
 }
 
 impl Shop {
@@ -53,7 +53,7 @@ impl Shop {
                 (order, sent.clone())
             }
         };
-        let reply = books.answer.as_ref().map_or_else(|| Reply::counted(order), |it| it(order));
+        let reply = books.response.as_ref().map_or_else(|| Reply::counted(order), |it| it(order));
         let reply = if stored.is_empty() { reply } else { reply.header(HEADER, &stored) };
         match books.damages.pop() {
             Some(damage) => damage(reply),
@@ -61,22 +61,26 @@ impl Shop {
         }
     }
 
-    /// The next request commits, and its answer is replaced.
+    /// The next request commits, and its response is replaced.
     pub fn then(&self, damage: impl FnOnce(Reply) -> Reply + Send + 'static) {
         self.0.lock().damages.insert(0, Box::new(damage));
     }
 
-    /// Makes each answer from the number of its order.
-    pub fn answer_with(&self, answer: impl Fn(usize) -> Reply + Send + 'static) {
-        self.0.lock().answer = Some(Box::new(answer));
+    /// Makes each response from the number of its order.
+    pub fn respond_with(&self, response: impl Fn(usize) -> Reply + Send + 'static) {
+        self.0.lock().response = Some(Box::new(response));
     }
 
     /// Leaves the key without an outcome: the request commits, and its resend is refused.
     pub async fn leave_in_doubt(&self, gateway: &Gateway, request: Request) {
         self.then(cut);
         self.then(|_| Reply::status(429));
-        let answer = gateway.send(request).await;
-        assert_eq!((answer.status, answer.outcome()), (429, Some("unconfirmed")), "{answer:?}");
+        let response = gateway.send(request).await;
+        assert_eq!(
+            (response.status, response.outcome()),
+            (429, Some("unconfirmed")),
+            "{response:?}"
+        );
     }
 
     /// How many effects there are.

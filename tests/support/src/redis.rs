@@ -283,7 +283,7 @@ impl RedisServer {
         until("redis-server to start", START_WITHIN, || {
             assert!(!process.has_exited(), "redis-server has exited:\n{}", log());
             // The log comes first: a port that answers might be another server.
-            (log().contains(self.ready) && resp::answers(self.port())).then_some(())
+            (log().contains(self.ready) && resp::responds(self.port())).then_some(())
         });
         self.running = Some(process);
     }
@@ -298,7 +298,7 @@ impl RedisServer {
         self.running.as_ref().expect("the server runs").signal(Signal::SIGCONT);
     }
 
-    /// Runs one command as the default user and gives the answer as text: array members on a
+    /// Runs one command as the default user and gives the response as text: array members on a
     /// line each, nil as nothing, an error as `(error) …`.
     ///
     /// # Panics
@@ -414,7 +414,7 @@ mod tests {
         let port = redis.port();
         redis.cli(&["SET", "k", "v"]);
         redis.kill();
-        assert!(!resp::answers(port));
+        assert!(!resp::responds(port));
         redis.restart();
         assert_eq!((redis.port(), redis.cli(&["GET", "k"])), (port, "v".to_owned()));
     }
@@ -432,7 +432,7 @@ mod tests {
         let redis = RedisServer::start();
         let (port, dir) = (redis.port(), redis.dir().to_owned());
         drop(redis);
-        assert!(!resp::answers(port));
+        assert!(!resp::responds(port));
         assert!(!dir.exists());
     }
 

@@ -61,13 +61,13 @@ impl RedisWire {
         std::mem::take(&mut self.tap.commands.lock())
     }
 
-    /// The answer to the next script call is lost, and its connection with it.
-    pub fn lose_next_answer(&self) {
-        self.lose_answer(1);
+    /// The response to the next script call is lost, and its connection with it.
+    pub fn lose_next_response(&self) {
+        self.lose_response(1);
     }
 
-    /// The answer to the `nth` script call from now is lost, and its connection with it.
-    pub fn lose_answer(&self, nth: usize) {
+    /// The response to the `nth` script call from now is lost, and its connection with it.
+    pub fn lose_response(&self, nth: usize) {
         self.tap.doomed_in.store(nth, Ordering::SeqCst);
     }
 
@@ -82,7 +82,7 @@ impl RedisWire {
         patiently("a script call to be held back", self.tap.held.passed()).await;
     }
 
-    /// How many answers were lost.
+    /// How many responses were lost.
     pub fn lost(&self) -> usize {
         self.tap.lost.load(Ordering::SeqCst)
     }

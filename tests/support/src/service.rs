@@ -30,7 +30,7 @@ struct Gates {
     released: Gate,
 }
 
-/// Holds the answer of one execution back, until it is dropped.
+/// Holds the response of one execution back, until it is dropped.
 pub struct Hold(Gates);
 
 impl Service {
@@ -121,8 +121,8 @@ mod tests {
         assert_eq!(send(Request::post("/").key("b")).await.text(), "{\"run\":1}");
         assert_eq!(send(Request::post("/")).await.text(), "{\"run\":0}");
         drop(hold);
-        let answer = patiently("the held answer", first.answer("POST")).await;
-        assert_eq!(answer.expect("an answer").text(), "{\"run\":1}");
+        let response = patiently("the held answer", first.response("POST")).await;
+        assert_eq!(response.expect("an answer").text(), "{\"run\":1}");
         assert_eq!(["a", "b", "c"].map(|name| service.runs(name)), [2, 1, 0]);
     }
 }

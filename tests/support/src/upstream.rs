@@ -200,14 +200,14 @@ impl Reply {
         self
     }
 
-    /// Sends the first `bytes` bytes of the answer, head included, and then this end.
+    /// Sends the first `bytes` bytes of the response, head included, and then this end.
     pub fn cut_after(mut self, bytes: usize, end: End) -> Self {
         self.cut_after = Some(bytes);
         self.end = end;
         self
     }
 
-    /// How many bytes the answer has, head and framing included.
+    /// How many bytes the response has, head and framing included.
     pub fn length(&self) -> usize {
         self.pieces(false).iter().map(|(_, bytes)| bytes.len()).sum()
     }

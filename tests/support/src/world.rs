@@ -2,10 +2,10 @@
 
 use std::fmt::Display;
 
-use crate::answer::Answer;
 use crate::gateway::Gateway;
 use crate::http1::Request;
 use crate::policy::{PAYMENTS, Policy};
+use crate::response::Response;
 use crate::store::{Store, StoreKind};
 use crate::upstream::Upstream;
 use crate::wait::until;
@@ -47,13 +47,13 @@ impl World {
 
     /// Sends one request over a connection of its own.
     #[track_caller]
-    pub fn send(&self, request: Request) -> impl Future<Output = Answer> + Send + use<> {
+    pub fn send(&self, request: Request) -> impl Future<Output = Response> + Send + use<> {
         self.gateway.send(request)
     }
 
     /// Pays under this key, with the usual body.
     #[track_caller]
-    pub fn pay<K: AsRef<[u8]>>(&self, key: K) -> impl Future<Output = Answer> + Send + use<K> {
+    pub fn pay<K: AsRef<[u8]>>(&self, key: K) -> impl Future<Output = Response> + Send + use<K> {
         self.send(payment(key))
     }
 }
@@ -74,10 +74,10 @@ pub fn by_authorization(upstream: &Upstream) -> Policy {
 }
 
 /// Retries a payment while the outcome is `in-progress`.
-pub async fn retry_until_finished(gateway: &Gateway, key: &str) -> Answer {
+pub async fn retry_until_finished(gateway: &Gateway, key: &str) -> Response {
     until("the key to be free or finished", async || {
-        let answer = gateway.send(payment(key)).await;
-        (answer.outcome() != Some("in-progress")).then_some(answer)
+        let response = gateway.send(payment(key)).await;
+        (response.outcome() != Some("in-progress")).then_some(response)
     })
     .await
 }

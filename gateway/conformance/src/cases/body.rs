@@ -25,7 +25,7 @@ pub(super) const CASES: &[Case] = &[
         says: "After such a mistake, a retry of the first request still gets its response.",
         source: "A failure: the second request replaced what was stored for the first",
         link: "https://github.com/jcagarcia/grape-idempotency/issues/3",
-        run: keeps_answer,
+        run: keeps_response,
     },
     Case {
         id: "body-in-progress",
@@ -53,13 +53,13 @@ fn refused(trial: &Trial<'_>) -> Finding {
     trial.needs_variants()?;
     let attempt = trial.attempt()?;
     trial.create(&attempt)?;
-    let answer = trial.send(&attempt.other_request())?;
+    let response = trial.send(&attempt.other_request())?;
     let created = trial.created(&attempt)?;
-    let saw = format!("another request: {}; created: {created}", answer.status);
-    expect(answer.is_refusal() && created == 1, saw)
+    let saw = format!("another request: {}; created: {created}", response.status);
+    expect(response.is_refusal() && created == 1, saw)
 }
 
-fn keeps_answer(trial: &Trial<'_>) -> Finding {
+fn keeps_response(trial: &Trial<'_>) -> Finding {
     trial.needs_variants()?;
     let attempt = trial.attempt()?;
     let first = trial.create(&attempt)?;
@@ -79,12 +79,12 @@ fn in_progress(trial: &Trial<'_>) -> Finding {
     trial.needs_variants()?;
     trial.needs_slow()?;
     let attempt = trial.slowly(&trial.attempt()?);
-    let answers = trial.together(&[attempt.clone(), attempt.other_request()])?;
+    let responses = trial.together(&[attempt.clone(), attempt.other_request()])?;
     let created = trial.created(&attempt)?;
-    let one_refused = answers.iter().filter(|answer| answer.is_refusal()).count() == 1;
+    let one_refused = responses.iter().filter(|response| response.is_refusal()).count() == 1;
     let saw = format!(
         "two different requests at a time: {} and {}; created: {created}",
-        answers[0].status, answers[1].status
+        responses[0].status, responses[1].status
     );
     expect(one_refused && created == 1, saw)
 }

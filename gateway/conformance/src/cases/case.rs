@@ -46,7 +46,7 @@ impl Case {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Harm {
-    /// A client gets the answer of another.
+    /// A client gets the response of another.
     Leak,
     /// An operation runs twice.
     Twice,
@@ -54,8 +54,9 @@ pub enum Harm {
     Lost,
     /// A client cannot get its result.
     Blocked,
-    /// An answer is not as clients expect it.
-    Answer,
+    /// A response is not as clients expect it.
+    #[serde(rename = "answer")]
+    Response,
 }
 
 impl Harm {
@@ -66,7 +67,7 @@ impl Harm {
             Self::Twice => "an operation can run twice",
             Self::Lost => "an operation can be lost",
             Self::Blocked => "a client can be left without its result",
-            Self::Answer => "a client can misread a response",
+            Self::Response => "a client can misread a response",
         }
     }
 }
@@ -84,7 +85,7 @@ pub enum Group {
     Together,
     /// Connections that are cut.
     Cut,
-    /// What the answer to a retry looks like.
+    /// What the response to a retry looks like.
     Replay,
     /// Retries after a while.
     Time,

@@ -15,7 +15,7 @@ pub(super) const CASES: &[Case] = &[
                and nothing runs twice.",
         source: "A failure: the record was not written when the client had gone, and the retry ran again",
         link: "https://github.com/caura-ai/caura/pull/1629",
-        run: |trial| after_cut(trial, Cut::BeforeAnswer),
+        run: |trial| after_cut(trial, Cut::BeforeResponse),
     },
     Case {
         id: "cut-request",

@@ -2,7 +2,7 @@
 
 use super::case::{Case, DRAFT, Group, Harm};
 use crate::attempt::{Attempt, uuid};
-use crate::http1::Answer;
+use crate::http1::Response;
 use crate::level::Level;
 use crate::trial::{Finding, Stop, Trial, expect, untried};
 
@@ -64,7 +64,7 @@ pub(super) const CASES: &[Case] = &[
         id: "draft-other-request",
         group: Group::Draft,
         level: Level::Standard,
-        harm: Harm::Answer,
+        harm: Harm::Response,
         says: "A key that was used for another request gets a 422.",
         source: "Draft 2.7: a key that is reused with a different payload gets 422",
         link: DRAFT,
@@ -74,7 +74,7 @@ pub(super) const CASES: &[Case] = &[
         id: "draft-in-progress",
         group: Group::Draft,
         level: Level::Standard,
-        harm: Harm::Answer,
+        harm: Harm::Response,
         says: "A retry while the first request runs gets a 409, or waits for the response.",
         source: "Draft 2.7: while the original request is being processed, reply with 409",
         link: DRAFT,
@@ -84,7 +84,7 @@ pub(super) const CASES: &[Case] = &[
         id: "draft-explained",
         group: Group::Draft,
         level: Level::Standard,
-        harm: Harm::Answer,
+        harm: Harm::Response,
         says: "A refusal says why: in problem details, or by a link to the documentation.",
         source: "Draft 2.7: the body or the header Link points to the documentation",
         link: DRAFT,
@@ -95,10 +95,11 @@ pub(super) const CASES: &[Case] = &[
 fn retry(trial: &Trial<'_>) -> Finding {
     let attempt = trial.attempt()?;
     trial.create(&attempt)?;
-    let answers = [trial.send(&attempt)?, trial.send(&attempt)?];
+    let responses = [trial.send(&attempt)?, trial.send(&attempt)?];
     let created = trial.created(&attempt)?;
-    let saw = format!("retries: {}, {}; created: {created}", answers[0].status, answers[1].status);
-    expect(created == 1 && answers.iter().all(Answer::is_success), saw)
+    let saw =
+        format!("retries: {}, {}; created: {created}", responses[0].status, responses[1].status);
+    expect(created == 1 && responses.iter().all(Response::is_success), saw)
 }
 
 fn error(trial: &Trial<'_>) -> Finding {
@@ -116,10 +117,10 @@ fn new_key(trial: &Trial<'_>) -> Finding {
     let first = trial.attempt()?;
     let second = first.keyed(trial.key(&uuid()));
     trial.create(&first)?;
-    let answer = trial.send(&second)?;
+    let response = trial.send(&second)?;
     let created = trial.created(&first)?;
-    let saw = format!("second key: {}; created with two keys: {created}", answer.status);
-    expect(answer.is_success() && created == 2, saw)
+    let saw = format!("second key: {}; created with two keys: {created}", response.status);
+    expect(response.is_success() && created == 2, saw)
 }
 
 fn quoted_key(trial: &Trial<'_>) -> Finding {
@@ -136,52 +137,57 @@ fn missing_key(trial: &Trial<'_>) -> Finding {
         return Err(Stop::DoesNotApply("keys are not required".to_owned()));
     }
     let attempt = Attempt { keys: Vec::new(), ..trial.attempt()? };
-    let answer = trial.send(&attempt)?;
+    let response = trial.send(&attempt)?;
     let created = trial.created(&attempt)?;
-    expect(answer.status == 400 && created == 0, format!("{}; created: {created}", answer.status))
+    expect(
+        response.status == 400 && created == 0,
+        format!("{}; created: {created}", response.status),
+    )
 }
 
 /// Reuses a key for a different request, and returns the server's refusal. If the server accepts the request,
 /// the calling case counts as not tried, because the case `body-refused` reports that failure.
-fn refusal(trial: &Trial<'_>) -> Result<Answer, Stop> {
+fn refusal(trial: &Trial<'_>) -> Result<Response, Stop> {
     trial.needs_variants()?;
     let attempt = trial.attempt()?;
     trial.create(&attempt)?;
-    let answer = trial.send(&attempt.other_request())?;
+    let response = trial.send(&attempt.other_request())?;
     let needs = "a server that refuses another request with the same key";
-    if answer.is_success() && !trial.is_dry() { Err(untried(needs)) } else { Ok(answer) }
+    if response.is_success() && !trial.is_dry() { Err(untried(needs)) } else { Ok(response) }
 }
 
 fn other_request(trial: &Trial<'_>) -> Finding {
-    let answer = refusal(trial)?;
-    expect(answer.status == 422, format!("another request: {}", answer.status))
+    let response = refusal(trial)?;
+    expect(response.status == 422, format!("another request: {}", response.status))
 }
 
 fn explained(trial: &Trial<'_>) -> Finding {
-    let answer = refusal(trial)?;
-    let kind = answer.header("content-type").unwrap_or("none");
-    let is_problem = kind.starts_with("application/problem+") && !answer.body.is_empty();
-    let mut links = answer.headers.iter().filter(|(name, _)| name.eq_ignore_ascii_case("link"));
+    let response = refusal(trial)?;
+    let kind = response.header("content-type").unwrap_or("none");
+    let is_problem = kind.starts_with("application/problem+") && !response.body.is_empty();
+    let mut links = response.headers.iter().filter(|(name, _)| name.eq_ignore_ascii_case("link"));
     let is_linked = links.any(|(_, link)| {
         let relation = link.split_once("rel=").map_or("", |(_, relation)| relation);
         DOCUMENTATION.iter().any(|name| relation.contains(name))
     });
     let link = if is_linked { "there" } else { "none" };
-    let saw =
-        format!("Content-Type: {kind}, {} bytes; Link to documentation: {link}", answer.body.len());
+    let saw = format!(
+        "Content-Type: {kind}, {} bytes; Link to documentation: {link}",
+        response.body.len()
+    );
     expect(is_problem || is_linked, saw)
 }
 
 fn in_progress(trial: &Trial<'_>) -> Finding {
     trial.needs_slow()?;
     let attempt = trial.slowly(&trial.attempt()?);
-    let answers = trial.together(&[attempt.clone(), attempt.clone()])?;
+    let responses = trial.together(&[attempt.clone(), attempt.clone()])?;
     let created = trial.created(&attempt)?;
-    let mut statuses = [answers[0].status, answers[1].status];
+    let mut statuses = [responses[0].status, responses[1].status];
     statuses.sort_unstable();
-    let waited = answers[0].is_success() && answers[0].body == answers[1].body;
+    let waited = responses[0].is_success() && responses[0].body == responses[1].body;
     let saw =
         format!("two requests at a time: {} and {}; created: {created}", statuses[0], statuses[1]);
-    let one_got_conflict = answers.iter().any(Answer::is_success) && statuses[1] == 409;
+    let one_got_conflict = responses.iter().any(Response::is_success) && statuses[1] == 409;
     expect((waited || one_got_conflict) && created == 1, saw)
 }

@@ -85,7 +85,7 @@ pub(super) const CASES: &[Case] = &[
         id: "key-on-reads",
         group: Group::Keys,
         level: Level::Trust,
-        harm: Harm::Answer,
+        harm: Harm::Response,
         says: "A GET with a key returns the current state.",
         source: "Draft 1: the header is for methods that are not idempotent, such as POST",
         link: DRAFT,
@@ -108,9 +108,12 @@ fn header_case(trial: &Trial<'_>) -> Finding {
 
 fn empty(trial: &Trial<'_>) -> Finding {
     let attempt = trial.attempt()?.keyed("");
-    let answer = trial.send(&attempt)?;
+    let response = trial.send(&attempt)?;
     let created = trial.created(&attempt)?;
-    expect(answer.is_refusal() && created == 0, format!("{}; created: {created}", answer.status))
+    expect(
+        response.is_refusal() && created == 0,
+        format!("{}; created: {created}", response.status),
+    )
 }
 
 fn sent_twice(trial: &Trial<'_>) -> Finding {
@@ -131,9 +134,12 @@ fn two_values(trial: &Trial<'_>) -> Finding {
     let attempt = trial.attempt()?;
     let attempt =
         Attempt { keys: [attempt.keys.clone(), vec![trial.key(&uuid())]].concat(), ..attempt };
-    let answer = trial.send(&attempt)?;
+    let response = trial.send(&attempt)?;
     let created = trial.created(&attempt)?;
-    expect(answer.is_refusal() && created == 0, format!("{}; created: {created}", answer.status))
+    expect(
+        response.is_refusal() && created == 0,
+        format!("{}; created: {created}", response.status),
+    )
 }
 
 fn not_ascii(trial: &Trial<'_>) -> Finding {
@@ -163,14 +169,14 @@ fn letter_case(trial: &Trial<'_>) -> Finding {
 fn two_keys(trial: &Trial<'_>, one: &str, other: &str) -> Finding {
     let first = trial.attempt()?.keyed(trial.key(one));
     let second = trial.attempt()?.keyed(trial.key(other));
-    let answer = trial.send(&first)?;
+    let response = trial.send(&first)?;
     let another = trial.send(&second)?;
     let created @ (by_first, by_second) = (trial.created(&first)?, trial.created(&second)?);
     let saw = format!(
         "one key {}, the other {}; created: {by_first} and {by_second}",
-        answer.status, another.status
+        response.status, another.status
     );
-    let both_refused = answer.is_refusal() && another.is_refusal() && created == (0, 0);
+    let both_refused = response.is_refusal() && another.is_refusal() && created == (0, 0);
     expect(both_refused || created == (1, 1), saw)
 }
 

@@ -1,7 +1,7 @@
 //! Cases for the replayed response, which is all that a client has if it missed the first one.
 
 use super::case::{Case, Group, Harm};
-use crate::http1::Answer;
+use crate::http1::Response;
 use crate::level::Level;
 use crate::trial::{Finding, Stop, Trial, expect};
 
@@ -13,7 +13,7 @@ pub(super) const CASES: &[Case] = &[
         id: "replay-status",
         group: Group::Replay,
         level: Level::Trust,
-        harm: Harm::Answer,
+        harm: Harm::Response,
         says: "A retry has the status of the first response.",
         source: "A failure: each retry got a 200 where the first response was a 201",
         link: "https://github.com/EveryInc/proof-sdk/pull/10",
@@ -23,7 +23,7 @@ pub(super) const CASES: &[Case] = &[
         id: "replay-body",
         group: Group::Replay,
         level: Level::Trust,
-        harm: Harm::Answer,
+        harm: Harm::Response,
         says: "A retry has the body of the first response, byte by byte.",
         source: "A failure: long bodies were stored in part, and clients could not read them",
         link: "https://github.com/apache/polaris/pull/3803",
@@ -33,7 +33,7 @@ pub(super) const CASES: &[Case] = &[
         id: "replay-headers",
         group: Group::Replay,
         level: Level::Trust,
-        harm: Harm::Answer,
+        harm: Harm::Response,
         says: "A retry has the headers that describe the result, such as Content-Type and Location.",
         source: "A failure: the response to a retry did not say where the new resource is",
         link: "https://github.com/VSN2015/concerns_on_rails/pull/47",
@@ -41,7 +41,7 @@ pub(super) const CASES: &[Case] = &[
     },
 ];
 
-fn first_and_retry(trial: &Trial<'_>) -> Result<(Answer, Answer), Stop> {
+fn first_and_retry(trial: &Trial<'_>) -> Result<(Response, Response), Stop> {
     let attempt = trial.attempt()?;
     Ok((trial.create(&attempt)?, trial.send(&attempt)?))
 }

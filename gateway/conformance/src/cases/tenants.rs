@@ -3,7 +3,7 @@
 
 use super::case::{Case, DRAFT, Group, Harm};
 use crate::attempt::{Attempt, Caller, uuid};
-use crate::http1::Answer;
+use crate::http1::Response;
 use crate::level::Level;
 use crate::trial::{Finding, Stop, Trial, expect};
 
@@ -60,19 +60,19 @@ fn other_request(trial: &Trial<'_>) -> Finding {
 
 /// Requires that the other client's operation runs, and that its response is not the first client's. A server
 /// can get one of these right and the other wrong.
-fn gets_its_own(trial: &Trial<'_>, other: &Attempt, first: &Answer) -> Finding {
-    let answer = trial.send(other)?;
+fn gets_its_own(trial: &Trial<'_>, other: &Attempt, first: &Response) -> Finding {
+    let response = trial.send(other)?;
     let created = trial.created(other)?;
-    let saw = format!("the other client: {}; created for it: {created}", answer.status);
+    let saw = format!("the other client: {}; created for it: {created}", response.status);
     // Equal bodies are no leak if every response is the same, such as {"ok":true}. A request with a new key
     // shows whether that is so.
-    if answer.is_success()
-        && answer.body == first.body
+    if response.is_success()
+        && response.body == first.body
         && trial.create(&other.keyed(trial.key(&uuid())))?.body != first.body
     {
         return Err(Stop::Failed(format!("{saw}; it got the response of the first client")));
     }
-    expect(answer.is_success() && created == 1, saw)
+    expect(response.is_success() && created == 1, saw)
 }
 
 fn no_credentials(trial: &Trial<'_>) -> Finding {
@@ -83,6 +83,6 @@ fn no_credentials(trial: &Trial<'_>) -> Finding {
     }
     let attempt = trial.attempt()?;
     trial.create(&attempt)?;
-    let answer = trial.send(&Attempt { by: Caller::Nobody, ..attempt })?;
-    expect(!answer.is_success(), format!("with a key that was used: {}", answer.status))
+    let response = trial.send(&Attempt { by: Caller::Nobody, ..attempt })?;
+    expect(!response.is_success(), format!("with a key that was used: {}", response.status))
 }

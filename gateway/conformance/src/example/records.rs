@@ -213,7 +213,7 @@ impl Service {
     }
 }
 
-/// Whether the client has closed its connection before it got an answer.
+/// Whether the client has closed its connection before it got a response.
 fn has_left(connection: &TcpStream) -> bool {
     let _ = connection.set_read_timeout(Some(NOTICED_WITHIN));
     matches!(connection.peek(&mut [0]), Ok(0))

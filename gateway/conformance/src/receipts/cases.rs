@@ -10,7 +10,7 @@ use super::failures;
 use super::receipt::{Receipt, confirms, with};
 use super::sender::Sender;
 use crate::attempt::Attempt;
-use crate::http1::{Answer, Cut, Request};
+use crate::http1::{Cut, Request, Response};
 use crate::trial::{REQUESTS_TOGETHER, Stop};
 
 /// The pause before `receipt-kept` retries the first request, so that the receipt has some age even if no other
@@ -92,7 +92,7 @@ pub(super) const CASES: &[ReceiptCase] = &[
     ReceiptCase {
         id: "receipt-answer-fails",
         says: "If the response cannot be stored, the effect is rolled back too.",
-        run: failures::answer_fails,
+        run: failures::response_fails,
         manual_check: None,
     },
     ReceiptCase {
@@ -104,7 +104,7 @@ pub(super) const CASES: &[ReceiptCase] = &[
     ReceiptCase {
         id: "receipt-answer-commit",
         says: "If the receipt's commit fails, the request fails and has no effect.",
-        run: failures::answer_commit_fails,
+        run: failures::response_commit_fails,
         manual_check: Some("a commit that fails"),
     },
     ReceiptCase {
@@ -135,9 +135,9 @@ pub(super) const CASES: &[ReceiptCase] = &[
 
 fn first_request(sender: &Sender<'_>) -> Result<(), Stop> {
     let attempt = sender.attempt(&[&Receipt::new()])?;
-    let answer = sender.trial.create(&attempt)?;
+    let response = sender.trial.create(&attempt)?;
     let created = sender.trial.created(&attempt)?;
-    sender.oldest.get_or_init(|| (attempt, answer));
+    sender.oldest.get_or_init(|| (attempt, response));
     sender.require(
         created == 1,
         format!("one request was sent, and [count] found {created} new things"),
@@ -154,11 +154,11 @@ fn other_body(sender: &Sender<'_>) -> Result<(), Stop> {
     let first = sender.attempt(&[&receipt])?;
     let other = with(&first.other_request(), &[&receipt.with_other_digest()]);
     let stored = sender.succeeds(&first, "the first request")?;
-    let answer = sender.send(&other)?;
+    let response = sender.send(&other)?;
     let retry = sender.send(&first)?;
     sender.ran_once(&first)?;
     sender.require(
-        confirms(&answer, &first) && !confirms(&answer, &other),
+        confirms(&response, &first) && !confirms(&response, &other),
         "the response to the other request lacks the stored digest, so the gateway cannot refuse \
          it",
     )?;
@@ -176,12 +176,12 @@ fn two_callers(sender: &Sender<'_>) -> Result<(), Stop> {
         None => Attempt { before: first.before + 1, ..first },
     };
     let second = with(&second, &[&Receipt::new()]);
-    let answer = sender.send(&second)?;
+    let response = sender.send(&second)?;
     sender.require(
         sender.trial.created(&second)? == 1,
         "the request with another ID did not run once: is the receipt under the client's key?",
     )?;
-    sender.is_confirmed_success(&answer, &second, "the second request")
+    sender.is_confirmed_success(&response, &second, "the second request")
 }
 
 /// Sends two requests without a receipt, because an API may mistake the missing header for one empty ID.
@@ -225,19 +225,19 @@ fn list_twins(sender: &Sender<'_>) -> Result<(), Stop> {
 
 fn together(sender: &Sender<'_>, attempts: &[Attempt]) -> Result<(), Stop> {
     let firsts = sender.trial.together(attempts)?.into_iter().zip(attempts);
-    let answers: Vec<Answer> = firsts
+    let responses: Vec<Response> = firsts
         .map(|(first, attempt)| sender.resend(attempt, Some(first)))
         .collect::<Result<_, _>>()?;
     sender.ran_once(&attempts[0])?;
-    answers.iter().zip(attempts).try_for_each(|(answer, attempt)| {
-        sender.is_confirmed_success(answer, attempt, "a twin")?;
-        sender.is_same(answer, &answers[0], "a twin")
+    responses.iter().zip(attempts).try_for_each(|(response, attempt)| {
+        sender.is_confirmed_success(response, attempt, "a twin")?;
+        sender.is_same(response, &responses[0], "a twin")
     })
 }
 
 fn cut_before_commit(sender: &Sender<'_>) -> Result<(), Stop> {
     let attempt = sender.trial.slowly(&sender.attempt(&[&Receipt::new()])?);
-    sender.trial.cut(&attempt, Cut::BeforeAnswer)?;
+    sender.trial.cut(&attempt, Cut::BeforeResponse)?;
     retry_after_cut(sender, &attempt)
 }
 
@@ -248,9 +248,9 @@ fn cut_after_commit(sender: &Sender<'_>) -> Result<(), Stop> {
 }
 
 fn retry_after_cut(sender: &Sender<'_>, attempt: &Attempt) -> Result<(), Stop> {
-    let answer = sender.send(attempt)?;
+    let response = sender.send(attempt)?;
     sender.ran_once(attempt)?;
-    sender.is_confirmed_success(&answer, attempt, "the retry")
+    sender.is_confirmed_success(&response, attempt, "the retry")
 }
 
 fn kept(sender: &Sender<'_>) -> Result<(), Stop> {
@@ -258,13 +258,13 @@ fn kept(sender: &Sender<'_>) -> Result<(), Stop> {
     sender.trial.pause(AGE_MIN);
     // A count without `{unique}` includes what the other cases have created.
     let before = sender.trial.created_so_far(attempt)?;
-    let answer = sender.send(attempt)?;
+    let response = sender.send(attempt)?;
     sender.require(
         sender.trial.created(attempt)? == before,
         "the first request ran again: its receipt was not kept",
     )?;
-    sender.is_confirmed_success(&answer, attempt, "the retry")?;
-    sender.is_same(&answer, stored, "the retry")
+    sender.is_confirmed_success(&response, attempt, "the retry")?;
+    sender.is_same(&response, stored, "the retry")
 }
 
 /// A *probe* asks the API whether the attempt with a given number (its *fence*) ran. The API must then refuse that

@@ -10,10 +10,10 @@ use std::time::Instant;
 use super::receipt::{Receipt, has_header, with};
 use super::sender::Sender;
 use crate::attempt::Attempt;
-use crate::http1::Answer;
+use crate::http1::Response;
 use crate::trial::{OVERLAP_MIN, Stop, untried};
 
-const NEEDS_REFUSED_ANSWER: &str = "a database that refuses to store one response: ALTER TABLE \
+const NEEDS_REFUSED_RESPONSE: &str = "a database that refuses to store one response: ALTER TABLE \
                                     receipt ADD CHECK (status IS NULL OR digest <> repeat('f', \
                                     64))";
 const NEEDS_REFUSED_EFFECT: &str = "a database that refuses one effect: ALTER TABLE orders ADD CHECK \
@@ -24,20 +24,20 @@ const NEEDS_REFUSAL: &str =
     "a request that the handler refuses with 400 or more: describe it as [fails]";
 
 /// The database refuses to store the response, because the receipt's digest is `ff…f`.
-pub(super) fn answer_fails(sender: &Sender<'_>) -> Result<(), Stop> {
+pub(super) fn response_fails(sender: &Sender<'_>) -> Result<(), Stop> {
     sender.trial.needs_slow()?;
     let receipt = Receipt::new();
     let retry = sender.attempt(&[&receipt])?;
     let failing = sender.trial.slowly(&with(&retry, &[&receipt.with_digest_of('f')]));
     let begun = Instant::now();
-    let answer = sender.send_once(&failing)?;
+    let response = sender.send_once(&failing)?;
     // A quick failure came before the slow work, and so shows nothing about rolling back the effect.
-    if begun.elapsed() < OVERLAP_MIN && !answer.as_ref().is_some_and(Answer::is_success) {
+    if begun.elapsed() < OVERLAP_MIN && !response.as_ref().is_some_and(Response::is_success) {
         sender.trial.doubt(
             "a failure after the work of [slow]: the constraint must allow the first insert",
         );
     }
-    leaves_nothing(sender, &failing, answer, &retry, NEEDS_REFUSED_ANSWER)
+    leaves_nothing(sender, &failing, response, &retry, NEEDS_REFUSED_RESPONSE)
 }
 
 pub(super) fn effect_fails(sender: &Sender<'_>) -> Result<(), Stop> {
@@ -45,7 +45,7 @@ pub(super) fn effect_fails(sender: &Sender<'_>) -> Result<(), Stop> {
 }
 
 /// The database refuses the commit, because the receipt's digest is `ee…e`.
-pub(super) fn answer_commit_fails(sender: &Sender<'_>) -> Result<(), Stop> {
+pub(super) fn response_commit_fails(sender: &Sender<'_>) -> Result<(), Stop> {
     let receipt = Receipt::new();
     let retry = sender.attempt(&[&receipt])?;
     let failing = with(&retry, &[&receipt.with_digest_of('e')]);
@@ -62,11 +62,11 @@ pub(super) fn refusal(sender: &Sender<'_>) -> Result<(), Stop> {
     sender.trial.description().fails.as_ref().ok_or_else(|| untried(NEEDS_REFUSAL))?;
     let retry = sender.attempt(&[&Receipt::new()])?;
     let failing = Attempt { fails: true, ..retry.clone() };
-    let answer = sender.trial.send(&failing)?;
-    if answer.status < 400 && !sender.trial.is_dry() {
+    let response = sender.trial.send(&failing)?;
+    if response.status < 400 && !sender.trial.is_dry() {
         return Err(untried(NEEDS_REFUSAL));
     }
-    leaves_nothing(sender, &failing, Some(answer), &retry, NEEDS_REFUSAL)
+    leaves_nothing(sender, &failing, Some(response), &retry, NEEDS_REFUSAL)
 }
 
 /// The database refuses the effect, because the value of `{unique}` in the request begins with `mark`.
@@ -81,12 +81,12 @@ fn marked_effect_fails(sender: &Sender<'_>, mark: &str, needs: &str) -> Result<(
 fn leaves_nothing(
     sender: &Sender<'_>,
     failing: &Attempt,
-    answer: Option<Answer>,
+    response: Option<Response>,
     retry: &Attempt,
     needs: &str,
 ) -> Result<(), Stop> {
     let effects = sender.trial.created(failing)?;
-    if answer.as_ref().is_some_and(Answer::is_success) && !sender.trial.is_dry() {
+    if response.as_ref().is_some_and(Response::is_success) && !sender.trial.is_dry() {
         // Either the constraint is missing, or the API has not reported the error.
         sender.trial.doubt(needs);
         sender.require(
@@ -98,7 +98,7 @@ fn leaves_nothing(
         let why = format!("the API succeeded without a stored response, and ran {effects} times");
         return sender.require(effects == 1, why);
     }
-    if let Some(error) = answer.filter(has_header) {
+    if let Some(error) = response.filter(has_header) {
         return Err(Stop::Failed(format!(
             "the {} is confirmed, so no retry can run: roll back, and send no Idempotency-Receipt",
             error.status
@@ -109,10 +109,10 @@ fn leaves_nothing(
         "the request failed, and its effect stayed: it was not rolled back, or is not in the \
          receipt's transaction",
     )?;
-    let answer = sender.send(retry)?;
+    let response = sender.send(retry)?;
     sender.require(
         sender.trial.created(retry)? == 1,
         "the retry did not run once: the failed request has left its receipt",
     )?;
-    sender.is_confirmed_success(&answer, retry, "the retry")
+    sender.is_confirmed_success(&response, retry, "the retry")
 }

@@ -4,7 +4,7 @@
 //! same header of the response.
 
 use crate::attempt::{Attempt, uuid};
-use crate::http1::Answer;
+use crate::http1::Response;
 
 const HEADER: &str = "Idempotency-Receipt";
 /// The length of an ID and of a digest, in hex digits.
@@ -41,19 +41,19 @@ pub(super) fn with(attempt: &Attempt, receipts: &[&Receipt]) -> Attempt {
     Attempt { header: HEADER.to_owned(), keys, ..attempt.clone() }
 }
 
-/// Whether the answer confirms one of the request's receipts, with its digest.
-pub(super) fn confirms(answer: &Answer, attempt: &Attempt) -> bool {
+/// Whether the response confirms one of the request's receipts, with its digest.
+pub(super) fn confirms(response: &Response, attempt: &Attempt) -> bool {
     let sent = String::from_utf8_lossy(&attempt.keys.concat()).into_owned();
-    confirmed(answer).any(|receipt| sent.split(", ").any(|sent_receipt| sent_receipt == receipt))
+    confirmed(response).any(|receipt| sent.split(", ").any(|sent_receipt| sent_receipt == receipt))
 }
 
-/// Whether the answer confirms any receipt at all.
-pub(super) fn has_header(answer: &Answer) -> bool {
-    confirmed(answer).next().is_some()
+/// Whether the response confirms any receipt at all.
+pub(super) fn has_header(response: &Response) -> bool {
+    confirmed(response).next().is_some()
 }
 
-fn confirmed(answer: &Answer) -> impl Iterator<Item = &str> {
-    let lines = answer.headers.iter().filter(|(name, _)| name.eq_ignore_ascii_case(HEADER));
+fn confirmed(response: &Response) -> impl Iterator<Item = &str> {
+    let lines = response.headers.iter().filter(|(name, _)| name.eq_ignore_ascii_case(HEADER));
     lines.flat_map(|(_, list)| list.split(',')).map(str::trim).filter(|entry| !entry.is_empty())
 }
 

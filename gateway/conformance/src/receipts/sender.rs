@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::receipt::{self, Receipt, confirms, has_header};
 use crate::attempt::Attempt;
-use crate::http1::Answer;
+use crate::http1::Response;
 use crate::trial::{RunContext, Stop, Trial};
 
 /// The pauses before a request is sent again. The gateway tries as often, and for about as long.
@@ -20,15 +20,15 @@ pub(super) struct Sender<'a> {
     pub(super) trial: Trial<'a>,
     /// The path of the API's probe, if it has one.
     pub(super) probe: Option<&'a str>,
-    /// The first request of the run, and its answer.
-    pub(super) oldest: &'a OnceLock<(Attempt, Answer)>,
+    /// The first request of the run, and its response.
+    pub(super) oldest: &'a OnceLock<(Attempt, Response)>,
 }
 
 impl<'a> Sender<'a> {
     pub(super) fn new(
         context: &'a RunContext<'a>,
         probe: Option<&'a str>,
-        oldest: &'a OnceLock<(Attempt, Answer)>,
+        oldest: &'a OnceLock<(Attempt, Response)>,
     ) -> Self {
         Self { trial: Trial::new(context), probe, oldest }
     }
@@ -44,24 +44,29 @@ impl<'a> Sender<'a> {
     }
 
     /// Sends the request once. `None` if the connection broke.
-    pub(super) fn send_once(&self, attempt: &Attempt) -> Result<Option<Answer>, Stop> {
+    pub(super) fn send_once(&self, attempt: &Attempt) -> Result<Option<Response>, Stop> {
         match self.trial.send(attempt) {
-            Ok(answer) => Ok(Some(answer)),
+            Ok(response) => Ok(Some(response)),
             Err(Stop::Failed(_)) => Ok(None),
             Err(stop @ (Stop::Untried(_) | Stop::DoesNotApply(_))) => Err(stop),
         }
     }
 
-    /// Sends the request until it has an answer that is not worth another try.
-    pub(super) fn send(&self, attempt: &Attempt) -> Result<Answer, Stop> {
+    /// Sends the request until it has a response that is not worth another try.
+    pub(super) fn send(&self, attempt: &Attempt) -> Result<Response, Stop> {
         self.resend(attempt, self.send_once(attempt)?)
     }
 
     /// As [`Sender::send`], after a first try that got `first`. Unconfirmed transient errors are retried, because
     /// a deadlock or a busy database is no bug of the API.
-    pub(super) fn resend(&self, attempt: &Attempt, first: Option<Answer>) -> Result<Answer, Stop> {
-        let is_final =
-            |answer: &Answer| has_header(answer) || !matches!(answer.status, 408 | 429 | 500..);
+    pub(super) fn resend(
+        &self,
+        attempt: &Attempt,
+        first: Option<Response>,
+    ) -> Result<Response, Stop> {
+        let is_final = |response: &Response| {
+            has_header(response) || !matches!(response.status, 408 | 429 | 500..)
+        };
         let mut last = first;
         for pause in RESEND_PAUSES_MS.map(Duration::from_millis) {
             if last.as_ref().is_some_and(is_final) {
@@ -74,25 +79,25 @@ impl<'a> Sender<'a> {
     }
 
     /// Sends the request, and requires a success that confirms its receipt.
-    pub(super) fn succeeds(&self, attempt: &Attempt, what: &str) -> Result<Answer, Stop> {
-        let answer = self.send(attempt)?;
-        self.is_confirmed_success(&answer, attempt, what)?;
-        Ok(answer)
+    pub(super) fn succeeds(&self, attempt: &Attempt, what: &str) -> Result<Response, Stop> {
+        let response = self.send(attempt)?;
+        self.is_confirmed_success(&response, attempt, what)?;
+        Ok(response)
     }
 
     pub(super) fn is_confirmed_success(
         &self,
-        answer: &Answer,
+        response: &Response,
         attempt: &Attempt,
         what: &str,
     ) -> Result<(), Stop> {
-        self.require(answer.is_success(), format!("{what} got a {}", answer.status))?;
+        self.require(response.is_success(), format!("{what} got a {}", response.status))?;
         self.require(
-            has_header(answer),
+            has_header(response),
             format!("the response to {what} has no header Idempotency-Receipt"),
         )?;
         self.require(
-            confirms(answer, attempt),
+            confirms(response, attempt),
             format!("the response to {what} confirms another receipt than the request had"),
         )
     }
@@ -103,34 +108,39 @@ impl<'a> Sender<'a> {
         self.require(effects == 1, format!("the operation ran {effects} times"))
     }
 
-    /// Requires the status, `Location`, media type and body of the first answer.
-    pub(super) fn is_same(&self, answer: &Answer, first: &Answer, what: &str) -> Result<(), Stop> {
-        let status = answer.status;
+    /// Requires the status, `Location`, media type and body of the first response.
+    pub(super) fn is_same(
+        &self,
+        response: &Response,
+        first: &Response,
+        what: &str,
+    ) -> Result<(), Stop> {
+        let status = response.status;
         let stored = first.status;
         self.require(status == stored, format!("{what} got a {status}, and not the {stored}"))?;
-        let media_type = |answer: &Answer| {
-            Some(answer.header("content-type")?.split(';').next()?.trim().to_ascii_lowercase())
+        let media_type = |response: &Response| {
+            Some(response.header("content-type")?.split(';').next()?.trim().to_ascii_lowercase())
         };
         self.require(
-            answer.header("location") == first.header("location"),
+            response.header("location") == first.header("location"),
             format!("{what} lacks the first response's Location: store it with the receipt"),
         )?;
         self.require(
-            first.body.is_empty() || media_type(answer) == media_type(first),
+            first.body.is_empty() || media_type(response) == media_type(first),
             format!("{what} lacks the first response's Content-Type: store it with the receipt"),
         )?;
-        self.require(answer.body == first.body, format!("{what} got another body"))
+        self.require(response.body == first.body, format!("{what} got another body"))
     }
 
-    /// Sends `first`, and then each retry. All must get one confirmed answer, with one effect.
+    /// Sends `first`, and then each retry. All must get one confirmed response, with one effect.
     pub(super) fn finds(&self, first: &Attempt, retries: &[Attempt]) -> Result<(), Stop> {
         let stored = self.succeeds(first, "the first request")?;
-        let answers: Vec<Answer> =
+        let responses: Vec<Response> =
             retries.iter().map(|retry| self.send(retry)).collect::<Result<_, _>>()?;
         self.ran_once(first)?;
-        answers.iter().zip(retries).try_for_each(|(answer, retry)| {
-            self.is_confirmed_success(answer, retry, "the retry")?;
-            self.is_same(answer, &stored, "the retry")
+        responses.iter().zip(retries).try_for_each(|(response, retry)| {
+            self.is_confirmed_success(response, retry, "the retry")?;
+            self.is_same(response, &stored, "the retry")
         })
     }
 }

@@ -133,7 +133,7 @@ fn a_description_is_read_as_people_save_it() {
 }
 
 #[test]
-fn answers_that_are_all_alike_cannot_be_counted() {
+fn responses_that_are_all_alike_cannot_be_counted() {
     let user = User::of("draft-new-key");
     let target = format!("http://{}/payments", user.example.address());
     let (code, printed) = user.runs(&["--target", &target, "--header", "X-Api-Key: carol"]);

@@ -158,14 +158,14 @@ fn another_operation_that_is_always_refused_shows_nothing() {
     assert_eq!(outcome(&report, "body-other-path"), Outcome::Untried);
 }
 
-/// A server that replays the stored answer of a key to anybody, and then runs the operation all the same.
+/// A server that replays the stored response of a key to anybody, and then runs the operation all the same.
 /// Those executions end when time passes.
 #[derive(Clone, Default)]
 struct RunsAgain(Arc<Mutex<Payments>>);
 
 #[derive(Default)]
 struct Payments {
-    answers: HashMap<String, usize>,
+    responses: HashMap<String, usize>,
     /// Each with its client and its body.
     done: Vec<(String, String)>,
     running: Vec<(String, String)>,
@@ -198,12 +198,12 @@ impl RunsAgain {
                     .iter()
                     .filter(|(own, body)| *own == client && body.contains(reference))
                     .count()
-            } else if let Some(stored) = payments.answers.get(key) {
+            } else if let Some(stored) = payments.responses.get(key) {
                 payments.running.push((client, body));
                 *stored
             } else {
                 payments.done.push((client, body));
-                payments.answers.insert(key.to_owned(), payments.done.len());
+                payments.responses.insert(key.to_owned(), payments.done.len());
                 payments.done.len()
             };
         write!(connection, "HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\n{number:4}")

@@ -57,7 +57,7 @@ fn each_step_of_the_contract_has_an_api_that_breaks_it_and_is_refused() {
         ("contains a response", Form::FoundWithout("Location"), "receipt-repeat", "Location"),
         ("do the work", Form::EffectFirst, "receipt-answer-fails", "its effect stayed"),
         ("fails or refuses", Form::StoresRefusals, "receipt-refusal", "the 429 is confirmed"),
-        ("before you respond", Form::AnswersBeforeCommit, "receipt-effect-commit", "before its"),
+        ("before you respond", Form::RespondsBeforeCommit, "receipt-effect-commit", "before its"),
         ("Confirm the response", Form::Unconfirmed, "receipt-repeat", "has no header"),
         ("Keep receipts", Form::Forgets, "receipt-kept", "was not kept"),
     ];
@@ -106,7 +106,7 @@ fn two_open_transactions_fail_whichever_commits_first() {
 }
 
 #[test]
-fn a_found_answer_without_its_media_type_fails() {
+fn a_found_response_without_its_media_type_fails() {
     fails(Form::FoundWithout("Content-Type"), "receipt-repeat", "Content-Type");
 }
 
@@ -158,7 +158,7 @@ fn an_echo_of_the_header_fails() {
 }
 
 #[test]
-fn an_answer_without_the_header_fails() {
+fn a_response_without_the_header_fails() {
     fails(Form::Unconfirmed, "receipt-repeat", "has no header Idempotency-Receipt");
 }
 

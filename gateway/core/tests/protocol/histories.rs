@@ -126,7 +126,7 @@ impl World {
                 let event = Finish {
                     claim,
                     fingerprint: fingerprint(),
-                    ending: Ending::Completed(Arc::new(Answer {
+                    ending: Ending::Completed(Arc::new(StoredResponse {
                         status: 200,
                         headers: Vec::new(),
                         body: claim.fence.0.to_be_bytes().to_vec(),

@@ -17,8 +17,8 @@ fn fingerprint(n: u8) -> Fingerprint {
     Fingerprint { version: 1, digest: [n; 32] }
 }
 
-fn answer(status: u16) -> Answer {
-    Answer { status, headers: vec![("a".into(), b"b".to_vec())], body: b"body".to_vec() }
+fn response(status: u16) -> StoredResponse {
+    StoredResponse { status, headers: vec![("a".into(), b"b".to_vec())], body: b"body".to_vec() }
 }
 
 fn claim(n: u8) -> Claim {
@@ -41,14 +41,14 @@ fn every_state() -> Vec<State> {
     let mut states = vec![
         State::Claimed { lease_until },
         State::Dispatched { lease_until },
-        State::Completed { at: T0, answer: answer(201) },
+        State::Completed { at: T0, response: response(201) },
     ];
     for reason in TombstoneReason::ALL {
         states.push(State::Tombstone { at: T0, status: 200, reason });
     }
     for reason in UnknownReason::ALL {
-        states.push(State::Unknown { at: T0, reason, answer: None });
-        states.push(State::Unknown { at: T0, reason, answer: Some(answer(500)) });
+        states.push(State::Unknown { at: T0, reason, response: None });
+        states.push(State::Unknown { at: T0, reason, response: Some(response(500)) });
     }
     states
 }
@@ -90,9 +90,9 @@ fn every_event() -> Vec<Event> {
                 }));
             }
             for ending in [
-                Ending::Completed(answer(200).into()),
+                Ending::Completed(response(200).into()),
                 Ending::Tombstone { status: 200, reason: TombstoneReason::TooLarge },
-                Ending::Unknown { reason: UnknownReason::ConnectionLost, answer: None },
+                Ending::Unknown { reason: UnknownReason::ConnectionLost, response: None },
             ] {
                 events.push(Event::Finish(Finish {
                     claim,
@@ -106,7 +106,7 @@ fn every_event() -> Vec<Event> {
                 events.push(Event::Release(Release { owner: owner(by), fence }));
             }
             let resolutions =
-                [Resolution::Done(answer(200)), Resolution::NeverHappened, Resolution::Forgotten];
+                [Resolution::Done(response(200)), Resolution::NeverHappened, Resolution::Forgotten];
             for resolution in resolutions {
                 for fence in [None, Some(fence)] {
                     let resolution = resolution.clone();
@@ -177,18 +177,18 @@ fn each_state_and_event_gives_the_documented_verdict() {
     let over = lease_until;
     let claimed = || Some(record(State::Claimed { lease_until }));
     let dispatched = || Some(record(State::Dispatched { lease_until }));
-    let completed = || Some(record(State::Completed { at: T0, answer: answer(201) }));
+    let completed = || Some(record(State::Completed { at: T0, response: response(201) }));
     let tombstone = || {
         let reason = TombstoneReason::Streamed;
         Some(record(State::Tombstone { at: T0, status: 200, reason }))
     };
-    let unknown = |reason| Some(record(State::Unknown { at: T0, reason, answer: None }));
+    let unknown = |reason| Some(record(State::Unknown { at: T0, reason, response: None }));
     let lost = UnknownReason::ConnectionLost;
     let finish = |by| {
         Event::Finish(Finish {
             claim: claim(by),
             fingerprint: fingerprint(1),
-            ending: Ending::Completed(answer(200).into()),
+            ending: Ending::Completed(response(200).into()),
             retention: RETENTION,
             refuse_for: Duration::ZERO,
         })
@@ -331,7 +331,7 @@ fn each_state_and_event_gives_the_documented_verdict() {
         (
             "resolve: done",
             unknown(lost),
-            resolve(Resolution::Done(answer(200))),
+            resolve(Resolution::Done(response(200))),
             valid,
             "Resolved",
             "completed",
@@ -390,7 +390,7 @@ fn each_state_and_event_gives_the_documented_verdict() {
 
 #[test]
 fn a_key_is_free_again_exactly_when_its_retention_ends() {
-    let kept = record(State::Completed { at: T0, answer: answer(201) });
+    let kept = record(State::Completed { at: T0, response: response(201) });
     let event = reserve(2, 1, Phases::One, OnUnknown::Hold);
     let at = |micros| transition(Timestamp(micros), Some(&kept), &event).1;
     let end = kept.expires_at.0;
@@ -405,7 +405,7 @@ fn retention_counts_from_completion() {
     let event = Event::Finish(Finish {
         claim: claim(1),
         fingerprint: fingerprint(1),
-        ending: Ending::Completed(answer(200).into()),
+        ending: Ending::Completed(response(200).into()),
         retention: RETENTION,
         refuse_for: Duration::ZERO,
     });
@@ -428,7 +428,7 @@ fn after(record: &Record, micros: u64, event: &Event) -> Record {
 #[test]
 fn an_outcome_is_unknown_since_its_request_was_last_under_way() {
     let unknown =
-        |micros, reason| State::Unknown { at: Timestamp(T0.0 + micros), reason, answer: None };
+        |micros, reason| State::Unknown { at: Timestamp(T0.0 + micros), reason, response: None };
     let retry = reserve(2, 1, Phases::One, OnUnknown::Hold);
     let running = record(State::Dispatched { lease_until: T0.after(LEASE) });
     let noticed = after(&running, 50, &retry);
@@ -439,29 +439,29 @@ fn an_outcome_is_unknown_since_its_request_was_last_under_way() {
     assert_eq!(lost_again.state, unknown(70, UnknownReason::LeaseOver));
 
     let reason = UnknownReason::UpstreamTimeout;
-    let gives_up = finish(Ending::Unknown { reason, answer: None });
+    let gives_up = finish(Ending::Unknown { reason, response: None });
     let ended = after(&lost_again, 90, &gives_up);
     assert_eq!(ended.state, unknown(90, reason));
     assert_eq!(after(&ended, 95, &gives_up), ended);
 }
 
 #[test]
-fn a_repeated_ending_does_not_bring_back_an_erased_answer() {
-    let (reason, answer) = (UnknownReason::AmbiguousStatus, answer(500));
-    let erased = record(State::Unknown { at: T0, reason, answer: None });
-    let ending = Ending::Unknown { reason, answer: Some(answer.clone()) };
+fn a_repeated_ending_does_not_bring_back_an_erased_response() {
+    let (reason, response) = (UnknownReason::AmbiguousStatus, response(500));
+    let erased = record(State::Unknown { at: T0, reason, response: None });
+    let ending = Ending::Unknown { reason, response: Some(response.clone()) };
     assert_eq!(after(&erased, 5, &finish(ending)), erased);
     let erased =
         record(State::Tombstone { at: T0, status: 500, reason: TombstoneReason::ToldNotTo });
-    assert_eq!(after(&erased, 5, &finish(Ending::Completed(answer.into()))), erased);
+    assert_eq!(after(&erased, 5, &finish(Ending::Completed(response.into()))), erased);
 }
 
 #[test]
-fn only_the_real_answer_replaces_a_resolution_without_one() {
+fn only_the_real_response_replaces_a_resolution_without_one() {
     let resolved =
         record(State::Tombstone { at: T0, status: 200, reason: TombstoneReason::Resolved });
-    let answered = after(&resolved, 0, &finish(Ending::Completed(answer(201).into())));
-    assert_eq!(answered.state, State::Completed { at: T0, answer: answer(201) });
-    let gives_up = Ending::Unknown { reason: UnknownReason::UpstreamTimeout, answer: None };
+    let answered = after(&resolved, 0, &finish(Ending::Completed(response(201).into())));
+    assert_eq!(answered.state, State::Completed { at: T0, response: response(201) });
+    let gives_up = Ending::Unknown { reason: UnknownReason::UpstreamTimeout, response: None };
     assert_eq!(after(&resolved, 0, &finish(gives_up)), resolved);
 }

@@ -76,15 +76,15 @@ impl ProcessedEvents {
             );
             requests
         });
-        let (answer, answered) = oneshot::channel();
-        requests.send(request(answer)).ok()?;
+        let (response, answered) = oneshot::channel();
+        requests.send(request(response)).ok()?;
         answered.await.ok()
     }
 
     /// Writes the rows for an event. A duplicate counts as a success.
     pub(crate) async fn process(&self, record: &Record, id: &str, event_type: &str) -> Verdict {
         let values = Values::new(&self.consumer, record, id, event_type);
-        let verdict = self.ask(|answer| TableRequest::Process(values, answer)).await;
+        let verdict = self.ask(|response| TableRequest::Process(values, response)).await;
         if self.consumer.identity.source == EventId::Offset
             && matches!(&verdict, Some(Verdict::Reject(reason)) if reason == SAME_ID)
         {
@@ -113,16 +113,18 @@ impl TableWriter {
     async fn run(mut self, mut requests: mpsc::UnboundedReceiver<TableRequest>) {
         while let Some(first) = requests.recv().await {
             let mut events = Vec::new();
-            let mut answers = Vec::new();
+            let mut responses = Vec::new();
             let mut bytes = 0;
             let mut next = Some(first);
             while let Some(request) = next.take() {
                 match request {
-                    TableRequest::DeleteOld(answer) => drop(answer.send(self.delete_old().await)),
-                    TableRequest::Process(values, answer) => {
+                    TableRequest::DeleteOld(response) => {
+                        drop(response.send(self.delete_old().await))
+                    }
+                    TableRequest::Process(values, response) => {
                         bytes += values.size();
                         events.push(values);
-                        answers.push(answer);
+                        responses.push(response);
                     }
                 }
                 if events.len() < BATCH_EVENTS_MAX && bytes < BATCH_BYTES_MAX {
@@ -130,9 +132,9 @@ impl TableWriter {
                 }
             }
             if !events.is_empty() {
-                for (answer, verdict) in answers.into_iter().zip(self.process(&events).await) {
+                for (response, verdict) in responses.into_iter().zip(self.process(&events).await) {
                     // The record's partition may have been taken away meanwhile.
-                    let _ = answer.send(verdict);
+                    let _ = response.send(verdict);
                 }
             }
         }

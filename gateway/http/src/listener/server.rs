@@ -99,7 +99,7 @@ impl Limits {
 
 /// A response extension that closes an HTTP/1 connection after this response.
 #[derive(Clone, Copy, Debug)]
-pub struct LastAnswer;
+pub struct LastResponse;
 
 /// Builds the response to a request that the listener refuses.
 pub type RefusalHandler = dyn Fn(Refusal) -> Response<Body> + Send + Sync;
@@ -110,7 +110,7 @@ pub type Handler = dyn Fn(Request<Body>) -> BoxFuture<'static, Response<Body>> +
 /// What all connections of one listener share.
 pub struct Server {
     /// Handles every request. The request has an `Arc<Peer>` in its extensions.
-    pub answer: Box<Handler>,
+    pub response: Box<Handler>,
     /// The worker runtimes. A new connection goes to the one with the fewest connections.
     pub runtimes: Vec<Handle>,
     /// Timeouts and limits.

@@ -14,7 +14,7 @@ use super::http2;
 use super::limiter::Pressure;
 use super::observer::RefusalObserver;
 use super::refusal::Refusal;
-use super::server::{LastAnswer, Server};
+use super::server::{LastResponse, Server};
 use super::state::ConnectionState;
 use super::tracked_body::TrackedBody;
 use crate::peer::Peer;
@@ -67,7 +67,7 @@ impl ClientConnection {
         if let Some(end) = self.state.delays.take() {
             Box::pin(sleep_until(end)).await;
         }
-        let mut response = (self.server.answer)(request).await;
+        let mut response = (self.server.response)(request).await;
         if let Some(back_off) = response.extensions().get::<BackOff>() {
             self.state.delays.add(*back_off);
         }
@@ -89,7 +89,7 @@ impl ClientConnection {
         }
         let must_close = self.protocol == ClientProtocol::Http1
             && (body_progress.is_unfinished()
-                || response.extensions().get::<LastAnswer>().is_some());
+                || response.extensions().get::<LastResponse>().is_some());
         let is_last = number >= self.server.limits.requests || self.server.closing.is_cancelled();
         if !upgraded && (must_close || is_last || version == Version::HTTP_10) {
             self.close_after(&mut response);

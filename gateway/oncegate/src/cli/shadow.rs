@@ -66,16 +66,16 @@ fn print(out: &mut dyn Write, route: &ShadowRoute) -> std::io::Result<()> {
     for why in &route.because {
         writeln!(out, "  - {why}")?;
     }
-    let answers = &route.answers;
+    let responses = &route.responses;
     writeln!(
         out,
         "  requests {}, repeats {}, responses to repeats: {} the same, {} different, {} different \
          without a client's key; not judged {}",
         route.requests,
         route.duplicates,
-        answers.same,
-        answers.other,
-        answers.other_derived,
+        responses.same,
+        responses.other,
+        responses.other_derived,
         route.not_judged,
     )
 }

@@ -22,7 +22,7 @@ fn protection() -> Protection {
             header: header("Idempotency-Key"),
             is_required: true,
         }],
-        answer_headers: vec![header("Idempotency-Status")],
+        response_headers: vec![header("Idempotency-Status")],
         refusals: vec![refusal(409, "in-progress"), refusal(422, "key-reused")],
     }
 }

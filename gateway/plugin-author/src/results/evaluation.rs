@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use oncegate_core::{Fence, Key, Operation, hex};
 use oncegate_plugin_host::{
-    Answer, Decision, Finding, KeySource, Part, Plugin, ProbeRequest, Question, Request, Resolved,
-    Settlement, Tracking, derived_key, digest, resolve,
+    Decision, Finding, KeySource, Part, Plugin, ProbeRequest, Question, Request, Resolved,
+    Response, Settlement, Tracking, derived_key, digest, resolve,
 };
 use serde_json::{Value, json};
 
@@ -50,13 +50,13 @@ async fn call_exports(plugin: &Plugin, recorded: &RecordedRequest) -> Evaluation
     let mut evaluation =
         Evaluation { json: decision_json(&decision, request), failed: false, printed: Vec::new() };
     let only_interprets = plugin.protocol_exports().interpret && !plugin.settles();
-    if let Some(answer) = recorded.answer.as_ref().filter(|_| !only_interprets) {
-        let result = evaluate_settle(plugin, request, answer).await;
+    if let Some(response) = recorded.response.as_ref().filter(|_| !only_interprets) {
+        let result = evaluate_settle(plugin, request, response).await;
         evaluation.add("settle", result);
     }
-    if let Some(answer) = &recorded.probe {
+    if let Some(response) = &recorded.probe {
         let result = match question(&decision, request, recorded) {
-            Ok(question) => evaluate_probe(plugin, &question, answer).await,
+            Ok(question) => evaluate_probe(plugin, &question, response).await,
             Err(why) => Err(json!({ "failed": why })),
         };
         evaluation.add("probe", result);
@@ -92,13 +92,13 @@ impl Evaluation {
 async fn evaluate_settle(
     plugin: &Plugin,
     request: &Arc<Request>,
-    answer: &Arc<Answer>,
+    response: &Arc<Response>,
 ) -> Result<Value, Value> {
     if !plugin.settles() {
         return Ok(json!("the plugin does not export `settle`, so the route decides"));
     }
-    let first = plugin.settle(request, answer).await;
-    same_result(first, plugin.settle(request, answer).await).map(|result| match result {
+    let first = plugin.settle(request, response).await;
+    same_result(first, plugin.settle(request, response).await).map(|result| match result {
         None => json!("left to the route"),
         Some(Settlement { meaning, keep, retention, attributes }) => {
             let mut json = json!({ "meaning": meaning_name(meaning), "keep_answer": keep });
@@ -117,7 +117,7 @@ async fn evaluate_settle(
 async fn evaluate_probe(
     plugin: &Plugin,
     question: &Question,
-    answer: &Arc<Answer>,
+    response: &Arc<Response>,
 ) -> Result<Value, Value> {
     if !plugin.probes() {
         return Ok(json!("the plugin does not export `ask` and `judge`, so it cannot ask"));
@@ -126,8 +126,8 @@ async fn evaluate_probe(
     let Some(ask) = same_result(first, plugin.ask(question).await)? else {
         return Ok(json!("the plugin cannot ask about this key"));
     };
-    let first = plugin.judge(question, answer).await;
-    let finding = match same_result(first, plugin.judge(question, answer).await)? {
+    let first = plugin.judge(question, response).await;
+    let finding = match same_result(first, plugin.judge(question, response).await)? {
         Finding::Completed => "completed",
         Finding::NeverHappened => "never-happened",
         Finding::Unknown => "unknown",

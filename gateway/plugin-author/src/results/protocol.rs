@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use oncegate_plugin_host::{
-    AdaptedMessage, Answer, Decision, DeriveError, GatewayRefusal, Interpretation, Plugin, Replay,
-    Request,
+    AdaptedMessage, Decision, DeriveError, GatewayRefusal, Interpretation, Plugin, Replay, Request,
+    Response,
 };
 use serde_json::{Value, json};
 
@@ -33,12 +33,12 @@ pub(crate) async fn evaluate(
         let first = refuse(plugin, request, &why).await;
         results.push(("refuse", same_result(first, refuse(plugin, request, &why).await)));
     }
-    let Some(answer) = &recorded.answer else { return results };
+    let Some(response) = &recorded.response else { return results };
     let remembered = same_result(plugin.remember(request).await, plugin.remember(request).await);
     if exports.remember {
         results.push(("remember", remembered.clone().map(|bytes| text_or_base64(&bytes).into())));
     }
-    let response = Response { answer, stream: recorded.messages.as_deref() };
+    let response = SampleResponse { response, stream: recorded.messages.as_deref() };
     if exports.interpret {
         let first = response.interpret(plugin, request).await;
         results.push(("interpret", same_result(first, response.interpret(plugin, request).await)));
@@ -83,18 +83,18 @@ async fn refuse(
 }
 
 /// A recorded response of the upstream.
-struct Response<'a> {
-    answer: &'a Arc<Answer>,
+struct SampleResponse<'a> {
+    response: &'a Arc<Response>,
     /// Its messages, if it is a stream.
     stream: Option<&'a [Bytes]>,
 }
 
-impl Response<'_> {
+impl SampleResponse<'_> {
     /// One message, with the head of the response.
-    fn message(&self, body: &Bytes) -> Arc<Answer> {
-        let status = self.answer.status;
-        let headers = self.answer.headers.clone();
-        Arc::new(Answer { status, headers, body: Some(body.clone()), ..Answer::default() })
+    fn message(&self, body: &Bytes) -> Arc<Response> {
+        let status = self.response.status;
+        let headers = self.response.headers.clone();
+        Arc::new(Response { status, headers, body: Some(body.clone()), ..Response::default() })
     }
 
     async fn interpret(
@@ -103,7 +103,7 @@ impl Response<'_> {
         request: &Arc<Request>,
     ) -> Result<Value, DeriveError> {
         let Some(stream) = self.stream else {
-            let result = plugin.interpret(request, self.answer).await?;
+            let result = plugin.interpret(request, self.response).await?;
             return Ok(json!(result.as_ref().map_or("left to the status".to_owned(), meaning)));
         };
         let mut results = Vec::new();
@@ -127,13 +127,13 @@ impl Response<'_> {
         about: &Replay,
     ) -> Result<Value, DeriveError> {
         // A stream's own body is empty, so this is also the call for its head.
-        let adapted = plugin.adapt(retry, self.answer, about).await?;
+        let adapted = plugin.adapt(retry, self.response, about).await?;
         let mut json = json!({});
         if let Some(headers) = &adapted.headers {
             json["headers"] = header_lines(headers);
         }
         let Some(stream) = self.stream else {
-            let original = self.answer.body.as_deref().unwrap_or_default();
+            let original = self.response.body.as_deref().unwrap_or_default();
             json["body"] = sent(original, &adapted.message).unwrap_or_default().into();
             return Ok(json);
         };

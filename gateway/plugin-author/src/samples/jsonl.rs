@@ -34,7 +34,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use oncegate_core::Key;
-use oncegate_plugin_host::{Answer, GatewayRefusal, Request};
+use oncegate_plugin_host::{GatewayRefusal, Request, Response};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
@@ -70,8 +70,8 @@ struct JsonRequest {
     principal: Option<String>,
     #[serde(default)]
     authority: Option<String>,
-    #[serde(default)]
-    answer: Option<JsonResponse>,
+    #[serde(rename = "answer", default)]
+    response: Option<JsonResponse>,
     #[serde(default)]
     probe: Option<JsonResponse>,
     #[serde(default)]
@@ -226,13 +226,13 @@ fn read_line(line: &str) -> Result<RecordedRequest, String> {
     if parsed.probe.as_ref().is_some_and(|probe| probe.messages.is_some()) {
         return Err("probe.messages: only `answer` can be a stream".to_owned());
     }
-    let messages = parsed.answer.as_ref().and_then(|answer| answer.messages.clone());
+    let messages = parsed.response.as_ref().and_then(|response| response.messages.clone());
     Ok(RecordedRequest {
         messages: messages.map(|messages| messages.into_iter().map(Bytes::from).collect()),
         retry: parsed.retry.map(|fields| retry(&request, fields)).transpose()?,
         refusal: parsed.refusal.map(refusal),
-        answer: parsed.answer.map(|fields| answer("answer", fields)).transpose()?,
-        probe: parsed.probe.map(|fields| answer("probe", fields)).transpose()?,
+        response: parsed.response.map(|fields| to_response("answer", fields)).transpose()?,
+        probe: parsed.probe.map(|fields| to_response("probe", fields)).transpose()?,
         key: parsed
             .key
             .map(|key| Key::parse(&key))
@@ -246,7 +246,7 @@ fn read_line(line: &str) -> Result<RecordedRequest, String> {
     })
 }
 
-fn answer(member: &str, parsed: JsonResponse) -> Result<Arc<Answer>, String> {
+fn to_response(member: &str, parsed: JsonResponse) -> Result<Arc<Response>, String> {
     let JsonResponse { status, headers: lines, body: text, body_base64, messages } = parsed;
     let within = |rule: String| format!("{member}.{rule}");
     if !(200..=599).contains(&status) {
@@ -257,7 +257,7 @@ fn answer(member: &str, parsed: JsonResponse) -> Result<Arc<Answer>, String> {
     }
     let headers = headers(&lines).map_err(within)?;
     let body = Some(body(text, body_base64).map_err(within)?);
-    Ok(Arc::new(Answer { status, headers, body, ..Answer::default() }))
+    Ok(Arc::new(Response { status, headers, body, ..Response::default() }))
 }
 
 fn retry(first: &Request, parsed: JsonRetry) -> Result<Arc<Request>, String> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use oncegate_core::Key;
-use oncegate_plugin_host::{Answer, GatewayRefusal, Plugin, Request};
+use oncegate_plugin_host::{GatewayRefusal, Plugin, Request, Response};
 use oncegate_policy::routes::{Guard, Route};
 
 use crate::samples::expectation::{Expectation, OtherLine};
@@ -32,7 +32,7 @@ pub(crate) struct RecordedRequest {
     /// Whether its line has `authority`.
     pub(crate) has_host: bool,
     /// The response to the request.
-    pub(crate) answer: Option<Arc<Answer>>,
+    pub(crate) response: Option<Arc<Response>>,
     /// The messages of that response, if it is a stream. Its body is empty then.
     pub(crate) messages: Option<Vec<Bytes>>,
     /// The request that gets the replay, if it differs from the first.
@@ -40,7 +40,7 @@ pub(crate) struct RecordedRequest {
     /// A refusal for the plugin to write.
     pub(crate) refusal: Option<GatewayRefusal>,
     /// The response to the probe.
-    pub(crate) probe: Option<Arc<Answer>>,
+    pub(crate) probe: Option<Arc<Response>>,
     /// The key to probe if the plugin derives none.
     pub(crate) key: Option<Key>,
     /// The value of the scope header.

@@ -204,7 +204,7 @@ pub enum DeriveError {
     /// The plugin returned an error.
     #[error("the plugin reports: {0}")]
     Failed(String),
-    /// Two instances gave different answers to the same request.
+    /// Two instances gave different responses to the same request.
     #[error("two instances of the plugin disagree about the same request")]
     NonDeterministic,
     /// All instance slots are in use, and none became free in time.

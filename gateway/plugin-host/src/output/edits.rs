@@ -15,7 +15,7 @@ use crate::body::canonical::{Json, JsonError, Pointer};
 use crate::json_scanner::Span;
 use crate::output::decision::{check_size, invalid_output};
 use crate::output::response_headers::HeaderCheck;
-use crate::request::Answer;
+use crate::request::Response;
 
 /// The most edits of one message.
 const EDITS_MAX: usize = 10_000;
@@ -44,7 +44,7 @@ pub enum AdaptedMessage {
 }
 
 /// Applies all edits, or none if one is invalid.
-pub(crate) fn apply(edits: Vec<Edit>, answer: &Answer) -> Result<Adapted, DeriveError> {
+pub(crate) fn apply(edits: Vec<Edit>, response: &Response) -> Result<Adapted, DeriveError> {
     if edits.len() > EDITS_MAX {
         let count = edits.len();
         return invalid_output(format!(
@@ -60,20 +60,21 @@ pub(crate) fn apply(edits: Vec<Edit>, answer: &Answer) -> Result<Adapted, Derive
         match edit {
             Edit::SetHeader((name, value)) => {
                 let (name, value) = check.line(&name, &value)?;
-                headers.get_or_insert_with(|| answer.headers.clone()).insert(name, value);
+                headers.get_or_insert_with(|| response.headers.clone()).insert(name, value);
             }
             Edit::RemoveHeader(name) => {
                 let name = check.name(&name)?;
-                headers.get_or_insert_with(|| answer.headers.clone()).remove(name);
+                headers.get_or_insert_with(|| response.headers.clone()).remove(name);
             }
             Edit::SetJson((pointer, text)) => {
                 if let Err(error) = Json::parse(text.as_bytes()) {
                     return invalid_output(format!("the value of `set-json` is invalid: {error}"));
                 }
-                splices.extend(json_span(answer, &pointer)?.map(|span| (span, text.into_bytes())));
+                splices
+                    .extend(json_span(response, &pointer)?.map(|span| (span, text.into_bytes())));
             }
             Edit::Splice((offset, length, bytes)) => {
-                splices.push((byte_span(body(answer)?, offset, length)?, bytes));
+                splices.push((byte_span(body(response)?, offset, length)?, bytes));
             }
             Edit::Drop => is_dropped = true,
         }
@@ -83,7 +84,7 @@ pub(crate) fn apply(edits: Vec<Edit>, answer: &Answer) -> Result<Adapted, Derive
     } else if splices.is_empty() {
         AdaptedMessage::Unchanged
     } else {
-        AdaptedMessage::Replaced(spliced(body(answer)?, splices)?)
+        AdaptedMessage::Replaced(spliced(body(response)?, splices)?)
     };
     Ok(Adapted { headers, message })
 }
@@ -96,19 +97,19 @@ fn body_edit_size(edit: &Edit) -> usize {
     }
 }
 
-fn body(answer: &Answer) -> Result<&[u8], DeriveError> {
-    match &answer.body {
+fn body(response: &Response) -> Result<&[u8], DeriveError> {
+    match &response.body {
         Some(body) => Ok(body),
         None => invalid_output("it edits a message that is not buffered"),
     }
 }
 
 /// The position of the value that `set-json` replaces, if there is one.
-fn json_span(answer: &Answer, pointer: &str) -> Result<Option<Span>, DeriveError> {
+fn json_span(response: &Response, pointer: &str) -> Result<Option<Span>, DeriveError> {
     let Some(pointer) = Pointer::parse(pointer) else {
         return invalid_output("`set-json` needs a JSON pointer, such as /id");
     };
-    match answer.cache.span(body(answer)?, &pointer) {
+    match response.cache.span(body(response)?, &pointer) {
         Ok(span) => Ok(span),
         Err(JsonError::NotJson) => Ok(None),
         Err(JsonError::DuplicateName) => {
@@ -168,8 +169,8 @@ mod tests {
 
     /// The message after the edits, or the error's text.
     fn edited(message: &str, edits: Vec<Edit>) -> Result<String, String> {
-        let answer = Answer { body: Some(message.to_owned().into()), ..Answer::default() };
-        match apply(edits, &answer).map_err(|error| error.to_string())?.message {
+        let response = Response { body: Some(message.to_owned().into()), ..Response::default() };
+        match apply(edits, &response).map_err(|error| error.to_string())?.message {
             AdaptedMessage::Unchanged => Ok(message.to_owned()),
             AdaptedMessage::Replaced(bytes) => Ok(String::from_utf8_lossy(&bytes).into_owned()),
             AdaptedMessage::Dropped => Ok("dropped".to_owned()),
@@ -216,21 +217,21 @@ mod tests {
             let error = edited(message, edits).expect_err(rule);
             assert!(error.contains(rule), "{rule}: {error}");
         }
-        assert!(apply(vec![splice(0, 0, "x")], &Answer::default()).is_err(), "not buffered");
+        assert!(apply(vec![splice(0, 0, "x")], &Response::default()).is_err(), "not buffered");
     }
 
     #[test]
     fn header_edits_give_all_headers() {
-        let mut answer = Answer::default();
+        let mut response = Response::default();
         for name in ["kept", "replaced", "replaced", "removed"] {
-            answer.headers.append(name, http::HeaderValue::from_static("old"));
+            response.headers.append(name, http::HeaderValue::from_static("old"));
         }
-        assert_eq!(apply(vec![], &answer), Ok(Adapted::default()));
+        assert_eq!(apply(vec![], &response), Ok(Adapted::default()));
         let edits = vec![
             Edit::SetHeader(("Replaced".into(), "new".into())),
             Edit::RemoveHeader("removed".into()),
         ];
-        let headers = apply(edits, &answer).expect("valid").headers.expect("edited");
+        let headers = apply(edits, &response).expect("valid").headers.expect("edited");
         assert_eq!(headers.len(), 2);
         assert!(headers["kept"] == "old" && headers["replaced"] == "new", "{headers:?}");
     }

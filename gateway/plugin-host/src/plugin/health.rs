@@ -13,7 +13,7 @@ use std::sync::{Arc, LazyLock};
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::base::error::DeriveError;
-use crate::request::{Answer, Request};
+use crate::request::{Request, Response};
 
 /// Failed calls that are kept.
 const FAILED_CALLS_MAX: usize = 16;
@@ -41,7 +41,7 @@ pub struct FailedCall {
     /// The request of the call.
     pub request: Arc<Request>,
     /// The upstream's response, if the call was `settle`, `interpret` or `adapt`.
-    pub answer: Option<Arc<Answer>>,
+    pub response: Option<Arc<Response>>,
 }
 
 /// Counts the calls of one plugin.
@@ -66,7 +66,7 @@ impl HealthTracker {
     pub(crate) fn count<T>(
         &self,
         request: &Arc<Request>,
-        answer: Option<&Arc<Answer>>,
+        response: Option<&Arc<Response>>,
         result: &Result<T, DeriveError>,
     ) {
         self.calls.fetch_add(1, Ordering::Relaxed);
@@ -75,7 +75,7 @@ impl HealthTracker {
             Err(DeriveError::Overloaded { .. }) => {}
             Err(_) => {
                 self.failures.fetch_add(1, Ordering::Relaxed);
-                self.keep(FailedCall { request: Arc::clone(request), answer: answer.cloned() });
+                self.keep(FailedCall { request: Arc::clone(request), response: response.cloned() });
             }
         }
     }

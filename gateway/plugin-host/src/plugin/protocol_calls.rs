@@ -19,7 +19,7 @@ use crate::output::protocol::{
 };
 use crate::plugin::health::FailedCall;
 use crate::plugin::samples::{self, check_agreement};
-use crate::request::{Answer, Request};
+use crate::request::{Request, Response};
 
 impl Plugin {
     /// Which exports of the world `protocol` it has.
@@ -34,7 +34,7 @@ impl Plugin {
     pub async fn interpret(
         &self,
         request: &Arc<Request>,
-        answer: &Arc<Answer>,
+        response: &Arc<Response>,
     ) -> Result<Option<Interpretation>, DeriveError> {
         if !self.protocol_exports().interpret {
             return Ok(None);
@@ -43,7 +43,7 @@ impl Plugin {
             let bytes_max = self.runtime.limits.output_bytes;
             output.map(|output| Interpretation::accept(output, bytes_max)).transpose()
         };
-        self.call_protocol("interpret", (), request, Some(answer), accept).await
+        self.call_protocol("interpret", (), request, Some(response), accept).await
     }
 
     /// A refusal in the client's protocol; `None` leaves it to the route.
@@ -77,15 +77,15 @@ impl Plugin {
     pub async fn adapt(
         &self,
         request: &Arc<Request>,
-        answer: &Arc<Answer>,
+        response: &Arc<Response>,
         about: &Replay,
     ) -> Result<Adapted, DeriveError> {
         if !self.protocol_exports().adapt {
             return Ok(Adapted::default());
         }
-        let accept = |output: Vec<wire::Edit>| edits::apply(output, answer);
+        let accept = |output: Vec<wire::Edit>| edits::apply(output, response);
         let about = wire::Replay::from(about);
-        self.call_protocol("adapt", (about,), request, Some(answer), accept).await
+        self.call_protocol("adapt", (about,), request, Some(response), accept).await
     }
 
     /// Whether its protocol exports give valid results for a call that another plugin failed. True
@@ -94,12 +94,12 @@ impl Plugin {
         let plugin = self.checker();
         let request = &failed.request;
         let Ok(remembered) = plugin.remember(request).await else { return false };
-        let Some(answer) = &failed.answer else {
+        let Some(response) = &failed.response else {
             return plugin.write_refusal(request, &samples::refusal()).await.is_ok();
         };
         let about = Replay { remembered: remembered.into(), is_live: false };
-        plugin.interpret(request, answer).await.is_ok()
-            && plugin.adapt(request, answer, &about).await.is_ok()
+        plugin.interpret(request, response).await.is_ok()
+            && plugin.adapt(request, response, &about).await.is_ok()
     }
 
     async fn write_refusal(
@@ -122,7 +122,7 @@ impl Plugin {
         export: &str,
         params: P,
         request: &Arc<Request>,
-        answer: Option<&Arc<Answer>>,
+        response: Option<&Arc<Response>>,
         accept: impl FnOnce(R) -> Result<T, DeriveError>,
     ) -> Result<T, DeriveError>
     where
@@ -131,9 +131,9 @@ impl Plugin {
         (Result<R, String>,): ComponentNamedList + Lift,
     {
         let call = async {
-            let _turn = self.turn(request, answer).await;
-            let (mut instance, calls_left) = self.instance(request, answer).await?;
-            instance.bind_protocol(request.clone(), self.manifest.needs, answer.cloned());
+            let _turn = self.turn(request, response).await;
+            let (mut instance, calls_left) = self.instance(request, response).await?;
+            instance.bind_protocol(request.clone(), self.manifest.needs, response.cloned());
             // An error or a cancellation drops the instance here.
             let output = accept(instance.call(export, params).await?)?;
             self.keep_for_reuse(instance, calls_left, request.principal.clone());
@@ -141,7 +141,7 @@ impl Plugin {
         };
         // Boxed, to keep the futures of routes without a protocol plugin small.
         let result = Box::pin(call).await;
-        self.tracker.count(request, answer, &result);
+        self.tracker.count(request, response, &result);
         result
     }
 
@@ -157,13 +157,13 @@ impl Plugin {
         check_agreement("a request to remember", first, checker.remember(request).await)?;
 
         let replay = &Replay { remembered, is_live: false };
-        for (name, answer) in &samples::answers() {
-            let first = self.interpret(request, answer).await;
-            check_agreement(name, first, checker.interpret(request, answer).await)?;
+        for (name, response) in &samples::responses() {
+            let first = self.interpret(request, response).await;
+            check_agreement(name, first, checker.interpret(request, response).await)?;
             // Only a buffered response is replayed.
-            if answer.body.is_some() {
-                let first = self.adapt(request, answer, replay).await;
-                let second = checker.adapt(request, answer, replay).await;
+            if response.body.is_some() {
+                let first = self.adapt(request, response, replay).await;
+                let second = checker.adapt(request, response, replay).await;
                 check_agreement(&format!("the replay of {name}"), first, second)?;
             }
         }

@@ -14,7 +14,7 @@ use oncegate_core::{Fence, Key, Operation};
 use crate::base::error::{DeriveError, LoadError};
 use crate::output::probing::Question;
 use crate::output::protocol::GatewayRefusal;
-use crate::request::{Answer, Request};
+use crate::request::{Request, Response};
 
 /// Checks that two results are equal. A plugin may return an error for a sample, but must not trap,
 /// exceed a limit or give invalid output.
@@ -55,18 +55,21 @@ pub(crate) fn refusal() -> GatewayRefusal {
     }
 }
 
-pub(crate) fn answers() -> Vec<(&'static str, Arc<Answer>)> {
-    let answer = |status, kind, body: Option<&'static str>| {
+pub(crate) fn responses() -> Vec<(&'static str, Arc<Response>)> {
+    let response = |status, kind, body: Option<&'static str>| {
         let mut headers = HeaderMap::new();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static(kind));
         let body = body.map(|body| Bytes::from_static(body.as_bytes()));
-        Arc::new(Answer { status, headers, body, ..Answer::default() })
+        Arc::new(Response { status, headers, body, ..Response::default() })
     };
     vec![
-        ("a 200 response with JSON", answer(200, "application/json", Some(r#"{"status":"done"}"#))),
-        ("a 404 response without a body", answer(404, "text/plain", Some(""))),
-        ("a 500 response that is not JSON", answer(500, "application/json", Some("<html>"))),
-        ("a 200 response that is too large to be kept", answer(200, "text/plain", None)),
+        (
+            "a 200 response with JSON",
+            response(200, "application/json", Some(r#"{"status":"done"}"#)),
+        ),
+        ("a 404 response without a body", response(404, "text/plain", Some(""))),
+        ("a 500 response that is not JSON", response(500, "application/json", Some("<html>"))),
+        ("a 200 response that is too large to be kept", response(200, "text/plain", None)),
     ]
 }
 

@@ -29,7 +29,7 @@ use crate::messages::cut_read::{Message, Missed};
 use crate::messages::guest_log::GuestLog;
 use crate::messages::warnings::Warning;
 use crate::parts::hmac_with;
-use crate::request::{Answer, BodyCache, Content, Request};
+use crate::request::{BodyCache, Content, Request, Response};
 use crate::run::environment::Environment;
 use crate::run::frozen::{self, FrozenWasi};
 use crate::run::time_limit::{TimeLimit, thread_cpu_time};
@@ -58,7 +58,7 @@ pub(crate) struct HostState {
     request: Option<Arc<Request>>,
     needs: Needs,
     /// The upstream response of the current call.
-    answer: Option<Arc<Answer>>,
+    response: Option<Arc<Response>>,
     /// Whether the current call is to an export of a protocol plugin. Those read JSON with `json_by_outline`.
     is_protocol_call: bool,
     /// Only with `wasi = "frozen"`. Boxed, because most instances have none.
@@ -68,7 +68,7 @@ pub(crate) struct HostState {
     /// The bytes of the request's body that the guest has asked for and not received (see `cut_read`).
     missed_of_request: Missed,
     /// The same for the response's body.
-    missed_of_answer: Missed,
+    missed_of_response: Missed,
     log: GuestLog,
 }
 
@@ -90,12 +90,12 @@ impl HostState {
             time_limit: TimeLimit::start(limits),
             request: None,
             needs: Needs::default(),
-            answer: None,
+            response: None,
             is_protocol_call: false,
             frozen,
             calls_left: limits.host_calls,
             missed_of_request: Missed::default(),
-            missed_of_answer: Missed::default(),
+            missed_of_response: Missed::default(),
             log: GuestLog::default(),
         }
     }
@@ -117,8 +117,8 @@ impl HostState {
     }
 
     /// Lets the guest read this upstream response.
-    pub(crate) fn bind_answer(&mut self, answer: Arc<Answer>) {
-        self.answer = Some(answer);
+    pub(crate) fn bind_response(&mut self, response: Arc<Response>) {
+        self.response = Some(response);
     }
 
     /// Lets an export of the world `protocol` read this request and this message.
@@ -126,10 +126,10 @@ impl HostState {
         &mut self,
         request: Arc<Request>,
         needs: Needs,
-        answer: Option<Arc<Answer>>,
+        response: Option<Arc<Response>>,
     ) {
         self.bind_request(request, needs);
-        self.answer = answer;
+        self.response = response;
         self.is_protocol_call = true;
     }
 
@@ -139,14 +139,14 @@ impl HostState {
         if let Some(request) = self.request.take() {
             request.cache.trim_outline();
         }
-        self.answer = None;
+        self.response = None;
         self.is_protocol_call = false;
     }
 
     /// Ends a call, and warns if the guest has read only the beginning of a body. There is no warning for a call
     /// that was stopped (`has_returned` is false), because it might have read the rest later.
     pub(crate) fn end_call(&mut self, has_returned: bool) {
-        let missed = [self.missed_of_request.end(), self.missed_of_answer.end()];
+        let missed = [self.missed_of_request.end(), self.missed_of_response.end()];
         for (message, is_missed) in Message::ALL.into_iter().zip(missed) {
             if is_missed && has_returned {
                 self.add_warning(Warning::CutRead(message));
@@ -225,15 +225,15 @@ impl HostState {
         }
     }
 
-    fn answer(&mut self) -> Result<&Answer, Abort> {
+    fn response(&mut self) -> Result<&Response, Abort> {
         self.count_call()?;
-        self.answer.as_deref().ok_or(Abort::WrongPhase)
+        self.response.as_deref().ok_or(Abort::WrongPhase)
     }
 
     /// The response and its body, unless the body was too large to buffer.
-    fn answer_with_body(&mut self) -> Result<Result<(&Answer, &[u8]), BodyError>, Abort> {
-        let answer = self.answer()?;
-        Ok(answer.body.as_deref().map(|body| (answer, body)).ok_or(BodyError::NotBuffered))
+    fn response_with_body(&mut self) -> Result<Result<(&Response, &[u8]), BodyError>, Abort> {
+        let response = self.response()?;
+        Ok(response.body.as_deref().map(|body| (response, body)).ok_or(BodyError::NotBuffered))
     }
 }
 
@@ -442,47 +442,48 @@ impl body::Host for HostState {
 
 impl answer::Host for HostState {
     fn status(&mut self) -> wasmtime::Result<u16> {
-        Ok(self.answer()?.status)
+        Ok(self.response()?.status)
     }
 
     fn header_names(&mut self) -> wasmtime::Result<Vec<String>> {
-        Ok(names(&self.answer()?.headers))
+        Ok(names(&self.response()?.headers))
     }
 
     fn header(&mut self, name: String) -> wasmtime::Result<Option<String>> {
-        Ok(first_line(&self.answer()?.headers, &name))
+        Ok(first_line(&self.response()?.headers, &name))
     }
 
     fn header_values(&mut self, name: String) -> wasmtime::Result<Vec<Vec<u8>>> {
-        Ok(lines(&self.answer()?.headers, &name))
+        Ok(lines(&self.response()?.headers, &name))
     }
 
     fn size(&mut self) -> wasmtime::Result<Result<u64, BodyError>> {
-        Ok(self.answer_with_body()?.map(|(_, body)| body.len() as u64))
+        Ok(self.response_with_body()?.map(|(_, body)| body.len() as u64))
     }
 
     fn sha256(&mut self) -> wasmtime::Result<Result<Vec<u8>, BodyError>> {
-        Ok(self.answer_with_body()?.map(|(answer, body)| answer.cache.sha256(body).to_vec()))
+        Ok(self.response_with_body()?.map(|(response, body)| response.cache.sha256(body).to_vec()))
     }
 
     fn read_all(&mut self) -> wasmtime::Result<Result<Vec<u8>, BodyError>> {
-        self.missed_of_answer = Missed::default();
-        Ok(self.answer_with_body()?.map(|(_, body)| body.to_vec()))
+        self.missed_of_response = Missed::default();
+        Ok(self.response_with_body()?.map(|(_, body)| body.to_vec()))
     }
 
     fn read(&mut self, offset: u64, len: u32) -> wasmtime::Result<Result<Vec<u8>, BodyError>> {
-        let body = self.answer()?.body.clone().ok_or(BodyError::NotBuffered);
-        Ok(body.map(|body| read_piece(&body, offset, len, &mut self.missed_of_answer)))
+        let body = self.response()?.body.clone().ok_or(BodyError::NotBuffered);
+        Ok(body.map(|body| read_piece(&body, offset, len, &mut self.missed_of_response)))
     }
 
     fn json(&mut self, pointer: String) -> wasmtime::Result<Result<Option<String>, BodyError>> {
         self.check_pointer(&pointer);
         let is_protocol_call = self.is_protocol_call;
         let mut excused = Duration::ZERO;
-        let value = self.answer_with_body()?.and_then(|(answer, body)| match is_protocol_call {
-            true => json_by_outline(&answer.cache, body, &pointer),
-            false => json_at(&answer.cache, body, &pointer, &mut excused),
-        });
+        let value =
+            self.response_with_body()?.and_then(|(response, body)| match is_protocol_call {
+                true => json_by_outline(&response.cache, body, &pointer),
+                false => json_at(&response.cache, body, &pointer, &mut excused),
+            });
         self.time_limit.excuse(excused);
         Ok(value)
     }
@@ -762,8 +763,8 @@ mod tests {
     const ALL: Needs = Needs { body: true, principal: true };
 
     #[track_caller]
-    fn assert_aborted<T: std::fmt::Debug>(answer: wasmtime::Result<T>, expected: Abort) {
-        let error = answer.expect_err("a stop");
+    fn assert_aborted<T: std::fmt::Debug>(response: wasmtime::Result<T>, expected: Abort) {
+        let error = response.expect_err("a stop");
         assert_eq!(error.downcast_ref::<Abort>(), Some(&expected));
     }
 
@@ -864,7 +865,7 @@ mod tests {
         assert!(captures(&"a".repeat(PATTERN_BYTES_MAX + 1), "").is_err());
         assert!(captures("((a{100}){100}){100}", "").is_err());
         assert!(captures("a", &"a".repeat(TEXT_BYTES_MAX + 1)).is_err());
-        // More patterns than are kept: the same answers.
+        // More patterns than are kept: the same responses.
         for round in 0..2 {
             for number in 0..200 {
                 let found = captures(&format!("^{number}$"), &number.to_string());

@@ -19,7 +19,7 @@ use crate::compile::engine;
 use crate::output::decision::{self, Decision};
 use crate::output::probing::{self, Finding, ProbeRequest, Question};
 use crate::output::settlement::{self, Settlement};
-use crate::request::{Answer, Request};
+use crate::request::{Request, Response};
 use crate::run::catalog::CompiledComponent;
 use crate::run::imports::HostState;
 
@@ -102,12 +102,12 @@ impl Instance {
         limits: &Limits,
         request: Arc<Request>,
         needs: Needs,
-        answer: Arc<Answer>,
+        response: Arc<Response>,
     ) -> Result<Option<Settlement>, DeriveError> {
-        let status = answer.status;
+        let status = response.status;
         let state = self.store.data_mut();
         state.bind_request(request, needs);
-        state.bind_answer(answer);
+        state.bind_response(response);
         let output: Option<wire::Settlement> = self.call("settle", ()).await?;
         output.map(|output| settlement::accept(output, status, limits.output_bytes)).transpose()
     }
@@ -127,9 +127,9 @@ impl Instance {
     pub(crate) async fn judge(
         &mut self,
         question: &Question,
-        answer: Arc<Answer>,
+        response: Arc<Response>,
     ) -> Result<Finding, DeriveError> {
-        self.store.data_mut().bind_answer(answer);
+        self.store.data_mut().bind_response(response);
         let finding: wire::Finding = self.call("judge", (wire::Question::from(question),)).await?;
         Ok(finding.into())
     }
@@ -140,9 +140,9 @@ impl Instance {
         &mut self,
         request: Arc<Request>,
         needs: Needs,
-        answer: Option<Arc<Answer>>,
+        response: Option<Arc<Response>>,
     ) {
-        self.store.data_mut().bind_protocol(request, needs, answer);
+        self.store.data_mut().bind_protocol(request, needs, response);
     }
 
     /// Calls an optional export.

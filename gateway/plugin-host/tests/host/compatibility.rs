@@ -11,7 +11,7 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderValue};
 use oncegate_core::{Fence, Key, Operation, hex};
 use oncegate_plugin_host::{
-    Answer, Decision, KeySource, Part, Plugin, Question, Request, derived_key, digest, resolve,
+    Decision, KeySource, Part, Plugin, Question, Request, Response, derived_key, digest, resolve,
 };
 
 use crate::support::{host, request, source};
@@ -62,10 +62,10 @@ fn describe(decision: &Decision, request: &Request) -> String {
     }
 }
 
-async fn answers(plugin: &Plugin) -> String {
+async fn responses(plugin: &Plugin) -> String {
     let mut all = String::new();
-    let mut note = |what: &str, answer: String| {
-        writeln!(all, "{what}: {answer}").expect("text takes text");
+    let mut note = |what: &str, response: String| {
+        writeln!(all, "{what}: {response}").expect("text takes text");
     };
     let requests = [
         ("json", sample_request("application/json", JSON)),
@@ -96,8 +96,8 @@ async fn answers(plugin: &Plugin) -> String {
         let mut headers = HeaderMap::new();
         headers.insert("content-type", HeaderValue::from_static("application/json"));
         let body = Some(Bytes::from_static(br#"{"state":"booked"}"#));
-        let answer = Arc::new(Answer { status, headers, body, ..Answer::default() });
-        let settled = plugin.settle(&request, &answer).await.expect("an answer").expect("a word");
+        let response = Arc::new(Response { status, headers, body, ..Response::default() });
+        let settled = plugin.settle(&request, &response).await.expect("an answer").expect("a word");
         note(
             "settle",
             format!("{:?}, keep {}, {:?}", settled.meaning, settled.keep, settled.retention),
@@ -105,7 +105,10 @@ async fn answers(plugin: &Plugin) -> String {
         for (name, value) in settled.attributes {
             note("  saw", format!("{name} {value}"));
         }
-        note("judge", format!("{:?}", plugin.judge(&question, &answer).await.expect("a finding")));
+        note(
+            "judge",
+            format!("{:?}", plugin.judge(&question, &response).await.expect("a finding")),
+        );
     }
     all
 }
@@ -125,9 +128,9 @@ async fn a_plugin_of_every_released_version_gives_the_keys_it_gave() {
         source.bytes = fs::read(version.join("every.wasm")).expect("a component").into();
         source.secrets = Arc::new(BTreeMap::from([("golden".into(), b"a golden secret".to_vec())]));
         let plugin = host.load(source).await.expect("a released plugin loads for ever");
-        let answers = answers(&plugin).await;
+        let responses = responses(&plugin).await;
         let golden = fs::read_to_string(version.join("every.txt")).unwrap_or_default();
-        assert_eq!(answers, golden, "{}\n{answers}", version.display());
+        assert_eq!(responses, golden, "{}\n{responses}", version.display());
         versions += 1;
     }
     assert!(versions >= 1, "nothing is kept");

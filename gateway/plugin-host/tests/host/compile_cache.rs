@@ -113,22 +113,22 @@ async fn another_build_takes_the_functions_that_have_not_changed() {
 }
 
 #[tokio::test]
-async fn code_from_the_disk_gives_the_answers_of_code_just_compiled() {
+async fn code_from_the_disk_gives_the_responses_of_code_just_compiled() {
     let directory = Directory::new("answers");
     let config = r#"{"parts":["method","path","body-json"]}"#;
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for _ in 0..3 {
         let cache = CompileCache { directory: directory.0.clone(), secret: KEY.to_vec() };
         let limits = Limits { wall_time: Duration::from_secs(5), ..Limits::default() };
         let host = Host::with_cache(limits, Some(cache)).expect("host");
         for body in [r#"{"a":1}"#, r#"{"a":[1.5,"x"]}"#, "{}"] {
             let plugin = load(&host, "oncegate-fingerprint", config).await.expect("loads");
-            answers.push(plugin.derive(&post(&[], body)).await);
+            responses.push(plugin.derive(&post(&[], body)).await);
         }
     }
-    assert!(matches!(answers[0], Ok(Decision::Track(_))), "{:?}", answers[0]);
-    assert_eq!(answers[..3], answers[3..6]);
-    assert_eq!(answers[..3], answers[6..]);
+    assert!(matches!(responses[0], Ok(Decision::Track(_))), "{:?}", responses[0]);
+    assert_eq!(responses[..3], responses[3..6]);
+    assert_eq!(responses[..3], responses[6..]);
 }
 
 #[tokio::test]

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use oncegate_core::Meaning;
 use oncegate_plugin_host::{
-    Adapted, AdaptedMessage, Answer, Decision, DeriveError, GatewayRefusal, Plugin, PluginSource,
-    Replay, Request,
+    Adapted, AdaptedMessage, Decision, DeriveError, GatewayRefusal, Plugin, PluginSource, Replay,
+    Request, Response,
 };
 
 use crate::support::{host, host_with, keep_compiled, load, post, source};
@@ -14,8 +14,8 @@ use crate::support::{host, host_with, keep_compiled, load, post, source};
 const GUEST: &str = "oncegate-hostile-protocol";
 const EXPORTS: [&str; 4] = ["interpret", "refuse", "remember", "adapt"];
 
-fn message(body: &str) -> Arc<Answer> {
-    Arc::new(Answer { status: 200, body: Some(body.to_owned().into()), ..Answer::default() })
+fn message(body: &str) -> Arc<Response> {
+    Arc::new(Response { status: 200, body: Some(body.to_owned().into()), ..Response::default() })
 }
 
 fn refusal() -> GatewayRefusal {
@@ -34,12 +34,12 @@ fn hostile(behaviour: &str) -> Arc<Request> {
 }
 
 async fn call(plugin: &Plugin, export: &str, request: &Arc<Request>) -> Result<(), DeriveError> {
-    let answer = &message(r#"{"id":1,"result":{}}"#);
+    let response = &message(r#"{"id":1,"result":{}}"#);
     match export {
-        "interpret" => plugin.interpret(request, answer).await.map(drop),
+        "interpret" => plugin.interpret(request, response).await.map(drop),
         "refuse" => plugin.refuse(request, &refusal()).await.map(drop),
         "remember" => plugin.remember(request).await.map(drop),
-        _ => plugin.adapt(request, answer, &Replay::default()).await.map(drop),
+        _ => plugin.adapt(request, response, &Replay::default()).await.map(drop),
     }
 }
 
@@ -85,10 +85,10 @@ async fn a_large_or_odd_result_does_not_hide_the_id() {
         r#""cut in half: \ud83d""#.to_owned(),
     ] {
         let with_id = |id: u8| format!(r#"{{"result":{result},"id":{id}}}"#);
-        let answer = &message(&with_id(1));
-        let said = plugin.interpret(retry, answer).await.expect("a result");
+        let response = &message(&with_id(1));
+        let said = plugin.interpret(retry, response).await.expect("a result");
         assert_eq!(said.map(|said| said.meaning), Some(Meaning::Store), "{result:.20}");
-        let adapted = plugin.adapt(retry, answer, &about).await.expect("a result");
+        let adapted = plugin.adapt(retry, response, &about).await.expect("a result");
         assert!(adapted.message == AdaptedMessage::Replaced(with_id(2).into()), "{result:.20}");
     }
 }
@@ -204,10 +204,10 @@ async fn a_plugin_reads_the_message_and_never_the_envelope() {
 async fn a_missing_export_is_not_called() {
     let plugin = keep_compiled(&host(), "oncegate-header-key", "{}").await;
     assert!(!plugin.protocol_exports().any());
-    let (request, answer) = (&post(&[], "{}"), &message("{}"));
-    assert_eq!(plugin.interpret(request, answer).await, Ok(None));
+    let (request, response) = (&post(&[], "{}"), &message("{}"));
+    assert_eq!(plugin.interpret(request, response).await, Ok(None));
     assert!(matches!(plugin.refuse(request, &refusal()).await, Ok(None)));
     assert_eq!(plugin.remember(request).await, Ok(vec![]));
-    assert_eq!(plugin.adapt(request, answer, &Replay::default()).await, Ok(Adapted::default()));
+    assert_eq!(plugin.adapt(request, response, &Replay::default()).await, Ok(Adapted::default()));
     assert_eq!(plugin.health().calls, 0);
 }

@@ -14,8 +14,8 @@ use bytes::Bytes;
 use http::HeaderMap;
 use oncegate_core::Meaning;
 use oncegate_plugin_host::{
-    AdaptedMessage, Answer, Decision, GatewayRefusal, KeySource, Plugin, PluginSource, Replay,
-    Request, derived_key, digest, resolve,
+    AdaptedMessage, Decision, GatewayRefusal, KeySource, Plugin, PluginSource, Replay, Request,
+    Response, derived_key, digest, resolve,
 };
 
 use crate::support::{host, post, source};
@@ -80,8 +80,8 @@ impl Guest {
         }
     }
 
-    async fn meaning(&self, request: &str, answer: &Arc<Answer>) -> Option<Meaning> {
-        let said = self.0.interpret(&post(&[], request), answer).await.expect("no failure");
+    async fn meaning(&self, request: &str, response: &Arc<Response>) -> Option<Meaning> {
+        let said = self.0.interpret(&post(&[], request), response).await.expect("no failure");
         said.map(|said| said.meaning)
     }
 
@@ -100,24 +100,24 @@ impl Guest {
         Some((response.status().as_u16(), text(response.body())))
     }
 
-    /// What the retry gets of a finished answer; `None` if the message is dropped.
-    async fn replay(&self, first: &str, retry: &str, answer: &Arc<Answer>) -> Option<String> {
+    /// What the retry gets of a finished response; `None` if the message is dropped.
+    async fn replay(&self, first: &str, retry: &str, response: &Arc<Response>) -> Option<String> {
         let remembered = self.0.remember(&post(&[], first)).await.expect("no failure").into();
         let about = Replay { remembered, is_live: false };
-        let adapted = self.0.adapt(&post(&[], retry), answer, &about).await.expect("no failure");
+        let adapted = self.0.adapt(&post(&[], retry), response, &about).await.expect("no failure");
         match adapted.message {
-            AdaptedMessage::Unchanged => answer.body.as_ref().map(text),
+            AdaptedMessage::Unchanged => response.body.as_ref().map(text),
             AdaptedMessage::Replaced(body) => Some(text(&body)),
             AdaptedMessage::Dropped => None,
         }
     }
 }
 
-fn answer(status: u16, content_type: &'static str, body: &str) -> Arc<Answer> {
+fn response(status: u16, content_type: &'static str, body: &str) -> Arc<Response> {
     let mut headers = HeaderMap::new();
     headers.insert("content-type", http::HeaderValue::from_static(content_type));
     let body = Some(Bytes::copy_from_slice(body.as_bytes()));
-    Arc::new(Answer { status, headers, body, ..Answer::default() })
+    Arc::new(Response { status, headers, body, ..Response::default() })
 }
 
 fn text(bytes: &Bytes) -> String {

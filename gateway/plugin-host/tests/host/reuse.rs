@@ -42,7 +42,7 @@ async fn ask(plugin: &Plugin, principal: Option<&str>, sent: &'static str) -> St
 }
 
 #[tokio::test]
-async fn by_default_a_request_never_shows_in_the_answer_of_another() {
+async fn by_default_a_request_never_shows_in_the_response_of_another() {
     let host = host();
     for reuse in [0, 1] {
         let plugin = hostile(&host, "remember", reuse).await;

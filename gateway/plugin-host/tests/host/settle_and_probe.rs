@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::{HeaderMap, Method};
 use oncegate_core::{Fence, Key, Meaning, Operation};
-use oncegate_plugin_host::{Answer, Finding, Plugin, PluginSource, Question, Settlement};
+use oncegate_plugin_host::{Finding, Plugin, PluginSource, Question, Response, Settlement};
 
 use crate::support::{host, load, post, source};
 
@@ -14,9 +14,9 @@ async fn example() -> Arc<Plugin> {
     load(&host(), "oncegate-payment-state", "{}").await.expect("loads")
 }
 
-fn answer(status: u16, body: Option<&'static str>) -> Arc<Answer> {
+fn response(status: u16, body: Option<&'static str>) -> Arc<Response> {
     let body = body.map(|body| Bytes::from_static(body.as_bytes()));
-    Arc::new(Answer { status, headers: HeaderMap::new(), body, ..Answer::default() })
+    Arc::new(Response { status, headers: HeaderMap::new(), body, ..Response::default() })
 }
 
 #[tokio::test]
@@ -24,7 +24,7 @@ async fn a_plugin_settles_a_response() {
     let plugin = example().await;
     assert!(plugin.settles() && plugin.probes());
     let request = post(&[], "{}");
-    let settle = async |status, body| plugin.settle(&request, &answer(status, body)).await;
+    let settle = async |status, body| plugin.settle(&request, &response(status, body)).await;
     let meaning = |result: Option<Settlement>| result.map(|it| it.meaning);
     let busy = r#"{"state":"busy"}"#;
     assert_eq!(settle(500, Some(busy)).await.map(meaning), Ok(Some(Meaning::Release)));
@@ -46,7 +46,7 @@ async fn a_plugin_builds_a_probe_and_judges_its_response() {
     let request = plugin.ask(&question).await.expect("an answer").expect("a request");
     assert_eq!(request.method, Method::GET);
     assert_eq!(request.path.as_str(), "/v1/payments?key=a%20b%2Fc");
-    let judge = async |body| plugin.judge(&question, &answer(200, Some(body))).await;
+    let judge = async |body| plugin.judge(&question, &response(200, Some(body))).await;
     assert_eq!(judge("[]").await, Ok(Finding::NeverHappened));
     assert_eq!(judge(r#"[{"state":"booked"}]"#).await, Ok(Finding::Completed));
     assert_eq!(judge("down for maintenance").await, Ok(Finding::Unknown));

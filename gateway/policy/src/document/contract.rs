@@ -60,7 +60,7 @@ table! {
         /// are not allowed.
         "echo" => echo: List<At<EchoHeader>> { example ["Request-Id"]; },
         /// A header that tells SDKs whether to retry after an error: `true` or `false`.
-        "should_retry" => should_retry: AnswerHeader {
+        "should_retry" => should_retry: ResponseHeader {
             see "[Retry advice](contracts.md#retry-advice-for-sdks)";
             example "X-Should-Retry";
         },
@@ -227,7 +227,7 @@ impl Read for Headers {
             return node.refuse(format!("must have at most {HEADERS_MAX} headers"));
         }
         let header = |(name, node): &(&str, Node<'_>)| {
-            let name = answer_header(name).map_or_else(|rule| node.refuse(rule), Some);
+            let name = response_header(name).map_or_else(|rule| node.refuse(rule), Some);
             let value = HeaderValue::try_from(Text::read(node)?.0).ok()?;
             Some((name?, value))
         };
@@ -241,11 +241,11 @@ impl Read for Headers {
 
 /// The name of a response header that a contract may write.
 #[derive(Clone, Debug)]
-pub(crate) struct AnswerHeader(pub(crate) HeaderName);
+pub(crate) struct ResponseHeader(pub(crate) HeaderName);
 
-impl Read for AnswerHeader {
+impl Read for ResponseHeader {
     fn read(node: &Node<'_>) -> Option<Self> {
-        parsed(node, "the name of a header", |text| answer_header(text).map(Self))
+        parsed(node, "the name of a header", |text| response_header(text).map(Self))
     }
 
     fn form() -> Form {
@@ -253,7 +253,7 @@ impl Read for AnswerHeader {
     }
 }
 
-fn answer_header(text: &str) -> Result<HeaderName, String> {
+fn response_header(text: &str) -> Result<HeaderName, String> {
     let Header(name) = Header::parse(text)?;
     let reserved = RESERVED_PREFIXES.iter().find(|prefix| name.starts_with(**prefix));
     match reserved.filter(|_| name != "idempotency-key") {
@@ -269,7 +269,7 @@ pub(crate) struct EchoHeader(pub(crate) HeaderName);
 
 impl Read for EchoHeader {
     fn read(node: &Node<'_>) -> Option<Self> {
-        let AnswerHeader(name) = AnswerHeader::read(node)?;
+        let ResponseHeader(name) = ResponseHeader::read(node)?;
         match CREDENTIAL_WORDS.iter().find(|word| name.as_str().contains(**word)) {
             Some(word) => node.refuse(format!(
                 "must not be `{name}`: a header with `{word}` in its name may hold a credential"

@@ -14,7 +14,7 @@ use serde_json::json;
 
 use crate::matching::path;
 use crate::responses::settle::StatusPattern;
-use crate::routes::probe::ProbeAnswer;
+use crate::routes::probe::ProbeResponse;
 use crate::routes::template::{Piece, Template};
 use crate::values::json::{JsonPointer, JsonScalar};
 use crate::values::method::Method;
@@ -65,7 +65,7 @@ table! {
         },
         /// What a retry gets when the operation was executed. With `"none"` the client is told that
         /// the operation is done. With `"probe"` it gets the response to the probe.
-        "answer" => answer: ProbeAnswer { default "none"; },
+        "answer" => response: ProbeResponse { default "none"; },
         /// How many probes the gateway sends in the background. With 0, only a client's retry
         /// triggers a probe.
         "tries" => tries: usize {

@@ -66,7 +66,7 @@ pub const UNROUTED_REFUSALS: &[&str] = &[
 /// The contract of a route, with its preset applied.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Contract {
-    /// The request headers that are copied to every answer.
+    /// The request headers that are copied to every response.
     pub echo: Vec<HeaderName>,
     /// The header that tells an SDK whether to retry: `true` or `false`.
     pub should_retry: Option<HeaderName>,
@@ -124,7 +124,7 @@ impl Contract {
         merged
     }
 
-    /// The names of all headers that `echo`, `should_retry` and the refusals can add to an answer.
+    /// The names of all headers that `echo`, `should_retry` and the refusals can add to a response.
     pub fn header_names(&self) -> impl Iterator<Item = &HeaderName> {
         let of_refusals = self.refusals.values().flat_map(|rule| rule.headers.keys());
         self.echo.iter().chain(&self.should_retry).chain(of_refusals)

@@ -10,8 +10,8 @@ use oncegate_config::table::table;
 /// The validated `stream` settings of a route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StreamSettings {
-    /// Which successful answers are streams.
-    pub answers: StreamedAnswers,
+    /// Which successful responses are streams.
+    pub responses: StreamedResponses,
     /// What happens to the operation when the last reader of its stream has left.
     pub on_disconnect: OnDisconnect,
     /// How long a stream continues without a reader.
@@ -24,14 +24,14 @@ pub struct StreamSettings {
     pub client_streams: ClientStreams,
 }
 
-/// Which successful answers are streams.
+/// Which successful responses are streams.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StreamedAnswers {
+pub enum StreamedResponses {
     /// Those whose media type is a streaming format.
     ByType,
-    /// Every answer that has a body.
+    /// Every response that has a body.
     All,
-    /// None: each answer is stored before the client sees it.
+    /// None: each response is stored before the client sees it.
     None,
 }
 
@@ -54,7 +54,7 @@ pub enum ClientStreams {
 }
 
 choices! {
-    StreamedAnswers { "by-type" => ByType, "all" => All, "none" => None }
+    StreamedResponses { "by-type" => ByType, "all" => All, "none" => None }
     OnDisconnect { "continue" => Continue, "cancel" => Cancel }
     ClientStreams { "buffer" => Buffer, "refuse" => Refuse }
 }
@@ -64,7 +64,7 @@ table! {
     StreamDocument {
         /// Which successful responses are streamed to the client. You can stream only those whose
         /// media type is a streaming format, all of them, or none.
-        "answers" => answers: StreamedAnswers { default "by-type"; },
+        "answers" => responses: StreamedResponses { default "by-type"; },
         /// What happens to the operation when the last reader of its stream has left. A cancelled
         /// operation has an unknown outcome.
         "on_disconnect" => on_disconnect: OnDisconnect { default "continue"; },
@@ -95,7 +95,7 @@ table! {
 impl From<StreamDocument> for StreamSettings {
     fn from(document: StreamDocument) -> Self {
         Self {
-            answers: document.answers.value,
+            responses: document.responses.value,
             on_disconnect: document.on_disconnect.value,
             continue_for: document.continue_for.value,
             continue_size: document.continue_size.value.0,

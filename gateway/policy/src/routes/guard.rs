@@ -57,7 +57,7 @@ pub struct Guard {
     pub client_retries_for: Option<Duration>,
     /// The shortest time for which a record with an unknown outcome is kept. Zero: its retention.
     pub keep_unknown: Duration,
-    /// How long an answer that reached no client is kept. At most `retention_max`.
+    /// How long a response that reached no client is kept. At most `retention_max`.
     pub keep_undelivered: Option<Duration>,
     /// Whether the key is stored with the record until the outcome is known.
     pub keep_key: bool,
@@ -176,7 +176,7 @@ impl Guard {
 /// an overlap, a former secret or a sealing key, is needed for this long.
 ///
 /// The longest life is that of an unknown outcome that is resolved at the last moment. It is then
-/// kept like any answer, and after that its key is refused.
+/// kept like any response, and after that its key is refused.
 pub fn record_lifetime(guard: &Guard) -> Duration {
     let unknown = guard.retention_max.max(guard.keep_unknown);
     unknown + guard.retention_max + guard.refuse_for
@@ -239,7 +239,7 @@ choices! {
 table! {
     /// `in_flight = { wait = "5s" }`
     WaitDocument {
-        /// How long the second request waits for the first one's answer.
+        /// How long the second request waits for the first one's response.
         "wait" => wait: Duration {
             required "";
             from "10ms" to "1h";

@@ -25,7 +25,7 @@ pub struct Probe {
     /// the original request may still be in transit or running.
     pub after: Duration,
     /// What is stored if the probe finds that the operation has completed.
-    pub answer: ProbeAnswer,
+    pub response: ProbeResponse,
     /// The number of background probes. With 0, only retries trigger a probe.
     pub tries: u32,
     /// The delay before the first background probe. It doubles after each try.
@@ -104,7 +104,7 @@ pub struct ProbeValue {
 
 /// What is stored if a probe finds that the operation has completed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ProbeAnswer {
+pub enum ProbeResponse {
     /// The response to the probe, which is then replayed to retries.
     Probe,
     /// No response. A retry learns only that the operation has completed.
@@ -112,7 +112,7 @@ pub enum ProbeAnswer {
 }
 
 choices! {
-    ProbeAnswer { "probe" => Probe, "none" => Nothing }
+    ProbeResponse { "probe" => Probe, "none" => Nothing }
 }
 
 #[cfg(test)]

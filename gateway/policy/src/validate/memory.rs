@@ -17,7 +17,7 @@ const MIB: usize = 1 << 20;
 /// The binary gets an eighth of the limit. That is raised to this minimum, but never to more than half of the
 /// limit.
 const PROGRAM_BYTES_MIN: usize = 96 * MIB;
-/// What a running operation needs outside the budget: a small answer with its copies, and the read buffer
+/// What a running operation needs outside the budget: a small response with its copies, and the read buffer
 /// of its upstream connection.
 const OPERATION_BYTES: usize = 128 << 10;
 /// The buffers of a connection that is in use.

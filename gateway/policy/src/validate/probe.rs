@@ -17,7 +17,7 @@ use crate::responses::settle::StatusPattern;
 use crate::routes::guard::Guard;
 use crate::routes::key_rule::ScopeSource;
 use crate::routes::probe::{
-    Probe, ProbeAnswer, ProbeHeader, ProbeRule, ProbeRules, ProbeSource, ProbeValue,
+    Probe, ProbeHeader, ProbeResponse, ProbeRule, ProbeRules, ProbeSource, ProbeValue,
     is_probe_failure,
 };
 use crate::routes::template::{Piece, Template};
@@ -38,7 +38,7 @@ pub(super) fn check(
     let after = document.after.clone();
     let timeout = document.timeout.value;
     let pause = document.pause.value;
-    let answer = document.answer.value;
+    let response = document.response.value;
     let tries = document.tries.value;
     let asking = match &document.plugin {
         Field::Given(name) => by_plugin(&name.value, &document, &headers, references, report),
@@ -57,7 +57,7 @@ pub(super) fn check(
         headers: headers.into_iter().map(|at| at.value).collect(),
         timeout,
         after,
-        answer,
+        response,
         tries: u32::try_from(tries).unwrap_or(u32::MAX),
         pause,
     })
@@ -110,9 +110,9 @@ fn rules_of(
     let completed = rules(document.completed, &method, report);
     let never_happened = rules(document.never_happened, &method, report);
     check_disjoint(&completed, &never_happened, report);
-    if let Some(place) = document.answer.place()
+    if let Some(place) = document.response.place()
         && method == "HEAD"
-        && document.answer.value == ProbeAnswer::Probe
+        && document.response.value == ProbeResponse::Probe
     {
         report.problem(place, "must not be \"probe\" with HEAD: its response has no body");
     }

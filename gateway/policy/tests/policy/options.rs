@@ -36,7 +36,7 @@ fn shadow_mode_asks_for_no_receipts() {
 }
 
 #[test]
-fn retention_max_covers_an_undelivered_answer() {
+fn retention_max_covers_an_undelivered_response() {
     for (retention, expected) in [("10s", 10 * MINUTE), ("1h", 60 * MINUTE)] {
         let policy = valid(&format!("retention = '{retention}'\nkeep_undelivered = '10m'"));
         assert_eq!(policy.routes[0].guard.as_ref().expect("a guard").retention_max, expected);

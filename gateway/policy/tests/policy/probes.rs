@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use oncegate_policy::routes::{ProbeAnswer, ProbeSource};
+use oncegate_policy::routes::{ProbeResponse, ProbeSource};
 
 use crate::support::{load_valid, policy_with, problems};
 
@@ -24,7 +24,7 @@ fn a_probe_has_defaults_and_takes_its_secret_from_the_environment() {
     assert_eq!(rules.method, "GET");
     assert_eq!(probe.after, route.upstream_timeout);
     assert_eq!((probe.tries, probe.pause), (8, Duration::from_secs(1)));
-    assert_eq!(probe.answer, ProbeAnswer::Nothing);
+    assert_eq!(probe.response, ProbeResponse::Nothing);
     assert_eq!(rules.completed.len(), 1);
     assert_eq!(rules.never_happened, []);
 

@@ -13,7 +13,7 @@ fn idle_clients_are_kept_for_longer_than_proxies_keep_their_connections() {
     assert!(settings.listener.idle_timeout > Duration::from_secs(3_600));
 }
 
-/// Operations, MiB of bodies, MiB of answers, connections and plugin instances.
+/// Operations, MiB of bodies, MiB of responses, connections and plugin instances.
 fn limits_within(memory: &str, written: &str) -> [usize; 5] {
     let env = [("ONCEGATE_OVERLOAD__MEMORY_LIMIT", memory)];
     let settings = load_valid(&[("a.toml", &policy_with(written))], &env).settings;
@@ -31,9 +31,9 @@ fn a_memory_limit_lowers_defaults_until_they_fit() {
     assert_eq!(limits_within("1GiB", ""), [1024, 128, 384, 2048, 3]);
     assert_eq!(limits_within("64GiB", ""), [1024, 256, 768, 4096, 32]);
     for mib in [384, 500, 512, 2048, 3000, 8192] {
-        let [running, bodies, answers, connections, instances] =
+        let [running, bodies, responses, connections, instances] =
             limits_within(&format!("{mib}MiB"), "");
-        let most = running / 8 + bodies + answers + connections / 32 + instances * 64;
+        let most = running / 8 + bodies + responses + connections / 32 + instances * 64;
         assert!(most < mib, "{most} MiB of {mib}");
     }
     assert!(!limits_within("64MiB", "").contains(&0));
@@ -47,8 +47,8 @@ fn a_memory_limit_changes_no_written_value() {
 }
 
 #[test]
-fn one_budget_sets_the_memory_for_bodies_and_for_answers() {
-    for (written, budget, bodies, answers) in [
+fn one_budget_sets_the_memory_for_bodies_and_for_responses() {
+    for (written, budget, bodies, responses) in [
         ("[overload]\nfit_memory = false\n", None, 256, 256),
         ("[overload]\nmemory = \"64MiB\"\n", Some(64), 16, 48),
         ("[overload]\nmemory = \"4GiB\"\n", Some(4096), 1024, 3072),
@@ -56,7 +56,7 @@ fn one_budget_sets_the_memory_for_bodies_and_for_answers() {
     ] {
         let found = load_valid(&[("a.toml", &policy_with(written))], &[]).settings.overload;
         assert_eq!(found.memory.map(|bytes| bytes >> 20), budget, "{written}");
-        assert_eq!((found.body_memory >> 20, found.answer_memory >> 20), (bodies, answers));
+        assert_eq!((found.body_memory >> 20, found.answer_memory >> 20), (bodies, responses));
     }
 }
 

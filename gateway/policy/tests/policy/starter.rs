@@ -145,7 +145,7 @@ fn what_finds_and_opens_records_is_kept_from_the_replaced_file() {
     let dotted = format!(
         "store.url = 'redis://127.0.0.1:9'\nsealing = {{ current = 'a' }}\nsealing_keys.a = '{OLD_KEY}'\n"
     );
-    // Also if the new policy would need no key: the stored answers do.
+    // Also if the new policy would need no key: the stored responses do.
     for api in ["forms", "json"] {
         let policy = replace(api, &dotted).expect("a policy");
         let settings = load_valid(&[("oncegate.toml", &policy.text)], &[]).settings;
@@ -166,7 +166,7 @@ fn what_finds_and_opens_records_is_kept_from_the_replaced_file() {
 }
 
 #[test]
-fn an_answer_that_cannot_give_a_good_policy_is_refused() {
+fn a_response_that_cannot_give_a_good_policy_is_refused() {
     for (api, caller, expected) in [
         ("form", "anyone", "did you mean `forms`?"),
         ("json,grpc", "anyone", "must have grpc alone"),

@@ -45,7 +45,7 @@ struct EraseTarget {
     identity: Identity,
     fence: Fence,
     operation: Option<String>,
-    /// The status of the stored answer, if there is one.
+    /// The status of the stored response, if there is one.
     status: Option<u16>,
     label: Option<Label>,
 }
@@ -99,13 +99,13 @@ async fn erase_page(
                 true => selected.push((identity, record, label)),
                 false => {
                     counts.unlabelled +=
-                        u64::from(label.is_none() && answer_status(&record).is_some());
+                        u64::from(label.is_none() && response_status(&record).is_some());
                 }
             }
         }
         if apply {
             let notes =
-                selected.iter_mut().map(|(id, record, _)| forbid_answer(gateway, id, record));
+                selected.iter_mut().map(|(id, record, _)| forbid_response(gateway, id, record));
             let notes = stream::iter(notes.collect::<Vec<_>>()).buffered(COMMANDS_AT_ONCE);
             notes.try_collect::<()>().await.map_err(failed)?;
         }
@@ -114,7 +114,7 @@ async fn erase_page(
         let mut repeats = Vec::new();
         for (identity, record, label) in selected {
             let record = &record;
-            let status = answer_status(record);
+            let status = response_status(record);
             let is_running = is_running(record);
             let policy = &generation.policy;
             let room_timeout = gateway.overload.room_timeout();
@@ -146,7 +146,7 @@ async fn erase_page(
     Ok(ErasePage { counts, next: walk.next })
 }
 
-/// Whether a record has an answer or a kept key, or may get one.
+/// Whether a record has a response or a kept key, or may get one.
 fn may_hold_data(record: &Record) -> bool {
     match record.state {
         RecordState::Claimed { .. }
@@ -163,7 +163,7 @@ fn may_be_erased(record: &Record) -> bool {
     matches!(
         record.state,
         RecordState::Tombstone { reason: TombstoneReason::ToldNotTo, .. }
-            | RecordState::Unknown { answer: None, .. }
+            | RecordState::Unknown { response: None, .. }
     ) && !is_unreadable(record)
 }
 
@@ -175,12 +175,12 @@ fn is_running(record: &Record) -> bool {
 
 /// Leaves a note that keeps a late response out of the record. Then it reads `record` again, because a response
 /// may have been stored just before the note.
-async fn forbid_answer(
+async fn forbid_response(
     gateway: &Gateway,
     identity: &Identity,
     record: &mut Record,
 ) -> Result<(), Error> {
-    if is_running(record) || !intervention::may_get_answer(record, now()) {
+    if is_running(record) || !intervention::may_get_response(record, now()) {
         return Ok(());
     }
     intervention::note_erasure(&gateway.store, identity, record.claim.fence).await?;
@@ -212,10 +212,10 @@ fn may_end_late(
     })
 }
 
-fn answer_status(record: &Record) -> Option<u16> {
+fn response_status(record: &Record) -> Option<u16> {
     match &record.state {
-        RecordState::Completed { answer, .. } => Some(answer.status),
-        RecordState::Unknown { answer, .. } => answer.as_ref().map(|answer| answer.status),
+        RecordState::Completed { response, .. } => Some(response.status),
+        RecordState::Unknown { response, .. } => response.as_ref().map(|response| response.status),
         RecordState::Claimed { .. }
         | RecordState::Dispatched { .. }
         | RecordState::Tombstone { .. }
@@ -229,7 +229,7 @@ fn has_kept_key(label: Option<&Label>) -> bool {
 
 impl EraseTarget {
     fn add_to(&self, counts: &mut EraseCounts) {
-        counts.answers += u64::from(self.status.is_some());
+        counts.responses += u64::from(self.status.is_some());
         counts.kept_keys += u64::from(has_kept_key(self.label.as_ref()));
         let operation = self.operation.as_deref().unwrap_or(NO_ROUTE);
         *counts.operations.entry(operation.to_owned()).or_default() += 1;

@@ -11,7 +11,7 @@ use super::values;
 use crate::base::clock::{YEAR_10000, from_seconds};
 use crate::exchange::gateway::Gateway;
 
-/// If the store takes longer, or is unavailable, the answer shows the member list as it was last read.
+/// If the store takes longer, or is unavailable, the response shows the member list as it was last read.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) async fn show(State(gateway): State<Arc<Gateway>>) -> SortedJson<api::Fleet> {

@@ -14,8 +14,8 @@ use futures::future::try_join_all;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use oncegate_admin_api::{self as api, FieldError, RequestedOutcome};
 use oncegate_core::{
-    Answer, Fence, Identity, Key, Record, Resolution, State as RecordState, StateName, Timestamp,
-    TombstoneReason, UnknownReason, unhex,
+    Fence, Identity, Key, Record, Resolution, State as RecordState, StateName, StoredResponse,
+    Timestamp, TombstoneReason, UnknownReason, unhex,
 };
 use oncegate_http::Peer;
 use oncegate_policy::routes::PolicySet;
@@ -45,14 +45,14 @@ use crate::telemetry::audit::Author;
 
 /// The default and the maximum length of a list.
 const LIST: (u64, u64) = (100, 1000);
-/// How many records are read at a time. Each may have a large answer.
+/// How many records are read at a time. Each may have a large response.
 const READS_AT_ONCE: usize = 32;
-/// Room for an answer of 1 MiB in base64, and its headers.
+/// Room for a response of 1 MiB in base64, and its headers.
 const RESOLVE_BYTES_MAX: usize = 2 << 20;
-const ANSWER_BYTES_MAX: usize = 1 << 20;
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
 const FIND_BYTES_MAX: usize = 64 << 10;
 
-/// The stored status of a key that was resolved without an answer. Never shown.
+/// The stored status of a key that was resolved without a response. Never shown.
 const NO_STATUS: u16 = 200;
 
 type Shared = State<Arc<Gateway>>;
@@ -323,7 +323,7 @@ fn unquoted(text: &str) -> String {
 }
 
 /// The resolution for an outcome for which the operator supplies no response.
-pub(super) fn without_answer(outcome: RequestedOutcome) -> Resolution {
+pub(super) fn without_response(outcome: RequestedOutcome) -> Resolution {
     match outcome {
         RequestedOutcome::NeverHappened => Resolution::NeverHappened,
         RequestedOutcome::Completed => Resolution::DoneNotKept { status: NO_STATUS },
@@ -413,14 +413,14 @@ fn rejection_of(identity: Identity, failure: NotResolved) -> Rejection {
 fn validate(request: api::ResolveRequest) -> Result<(Resolution, Author), Rejection> {
     let author = Author { by: request.by, note: request.note };
     let mut errors = author.errors();
-    let found = match (request.outcome, request.answer) {
-        (outcome, None) => Some(without_answer(outcome)),
+    let found = match (request.outcome, request.response) {
+        (outcome, None) => Some(without_response(outcome)),
         (RequestedOutcome::NeverHappened, Some(_)) => {
             errors.push(FieldError::new("answer", "is for the outcome `completed` only"));
             None
         }
-        (RequestedOutcome::Completed, Some(answer)) => {
-            parse_answer(answer, &mut errors).map(Resolution::Done)
+        (RequestedOutcome::Completed, Some(response)) => {
+            parse_response(response, &mut errors).map(Resolution::Done)
         }
     };
     match found.filter(|_| errors.is_empty()) {
@@ -429,7 +429,10 @@ fn validate(request: api::ResolveRequest) -> Result<(Resolution, Author), Reject
     }
 }
 
-fn parse_answer(request: api::SuppliedAnswer, errors: &mut Vec<FieldError>) -> Option<Answer> {
+fn parse_response(
+    request: api::SuppliedResponse,
+    errors: &mut Vec<FieldError>,
+) -> Option<StoredResponse> {
     let before = errors.len();
     if !(200..=599).contains(&request.status) {
         errors.push(FieldError::new("answer.status", "must be from 200 to 599"));
@@ -454,14 +457,18 @@ fn parse_answer(request: api::SuppliedAnswer, errors: &mut Vec<FieldError>) -> O
         errors.push(FieldError::new("answer.body_base64", rule));
         Vec::new()
     });
-    if body.len() > ANSWER_BYTES_MAX {
-        let rule = format!("must have at most {ANSWER_BYTES_MAX} bytes");
+    if body.len() > RESPONSE_BYTES_MAX {
+        let rule = format!("must have at most {RESPONSE_BYTES_MAX} bytes");
         errors.push(FieldError::new("answer.body", rule));
     }
-    (errors.len() == before).then_some(Answer { status: request.status, headers: lines, body })
+    (errors.len() == before).then_some(StoredResponse {
+        status: request.status,
+        headers: lines,
+        body,
+    })
 }
 
-/// Validates a header of a supplied answer. Headers that recorded answers omit are refused.
+/// Validates a header of a supplied response. Headers that recorded responses omit are refused.
 fn parse_header(
     name: &str,
     value: &str,
@@ -521,12 +528,12 @@ fn shown_record(policy: &PolicySet, identity: &Identity, record: &Record) -> api
         | RecordState::Expired { at } => (at, None),
     };
     let reason = reason_of(record).filter(|_| resolvable).map(UnknownReason::as_str);
-    let (tombstone, answer) = match &record.state {
-        RecordState::Completed { answer, .. } => (None, Some(answer_summary(answer))),
-        RecordState::Unknown { answer, .. } => (None, answer.as_ref().map(answer_summary)),
+    let (tombstone, response) = match &record.state {
+        RecordState::Completed { response, .. } => (None, Some(response_summary(response))),
+        RecordState::Unknown { response, .. } => (None, response.as_ref().map(response_summary)),
         RecordState::Tombstone { status, reason, .. } => {
             let status = (*reason != TombstoneReason::Resolved).then_some(*status);
-            (Some(reason.as_str()), Some(api::AnswerSummary::NotKept { status, kept: false }))
+            (Some(reason.as_str()), Some(api::ResponseSummary::NotKept { status, kept: false }))
         }
         RecordState::Claimed { .. }
         | RecordState::Dispatched { .. }
@@ -548,24 +555,24 @@ fn shown_record(policy: &PolicySet, identity: &Identity, record: &Record) -> api
         expires_at: timestamp(record.expires_at).filter(|_| !unreadable),
         fence: fence_of(record).map(|fence| fence.0),
         trace_id: trace_id_of(record).map(str::to_owned),
-        answer,
+        response,
     }
 }
 
 /// The trace id of the executed request.
 fn trace_id_of(record: &Record) -> Option<&str> {
-    let RecordState::Completed { answer, .. } = &record.state else { return None };
+    let RecordState::Completed { response, .. } = &record.state else { return None };
     // A `traceparent` is `VERSION-TRACE_ID-PARENT_ID-FLAGS`.
-    headers::trace_of(answer)?.split('-').nth(1)
+    headers::trace_of(response)?.split('-').nth(1)
 }
 
 /// Omits the body and the header values, which may be confidential.
-fn answer_summary(answer: &Answer) -> api::AnswerSummary {
-    let names = answer.headers.iter().map(|(name, _)| name);
-    api::AnswerSummary::Kept {
-        status: answer.status,
+fn response_summary(response: &StoredResponse) -> api::ResponseSummary {
+    let names = response.headers.iter().map(|(name, _)| name);
+    api::ResponseSummary::Kept {
+        status: response.status,
         kept: true,
         headers: names.filter(|name| !headers::is_record_metadata(name)).cloned().collect(),
-        body_bytes: answer.body.len(),
+        body_bytes: response.body.len(),
     }
 }

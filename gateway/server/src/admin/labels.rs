@@ -153,7 +153,7 @@ fn outcome_of(record: &Record) -> (Progress, Timestamp) {
         RecordState::Claimed { .. } | RecordState::Dispatched { .. } => {
             (Progress::Running, record.reserved_at)
         }
-        RecordState::Completed { at, answer } => (by_status(answer.status), *at),
+        RecordState::Completed { at, response } => (by_status(response.status), *at),
         RecordState::Tombstone { at, status, reason } if *reason != TombstoneReason::Resolved => {
             (by_status(*status), *at)
         }

@@ -278,7 +278,7 @@ fn shadow_verdict(operation: &str, mode: &str, counts: &OperationCounts<'_>) -> 
         requests,
         duplicates,
         refusals: by_name(refusals),
-        answers: api::RepeatedAnswers { same, other: twice, other_derived },
+        responses: api::RepeatedResponses { same, other: twice, other_derived },
         not_judged,
         enforce,
         because,

@@ -94,7 +94,7 @@ impl AdminPort {
         // Always problem details here: our own commands parse them.
         let problems = ProblemSettings { form: ProblemForm::Problem, ..settings.problems.clone() };
         Server {
-            answer: Box::new(move |request| api.get().unwrap_or(&starting)(request)),
+            response: Box::new(move |request| api.get().unwrap_or(&starting)(request)),
             runtimes: vec![Handle::current()],
             limits: Limits::for_admin(&settings.listener),
             tls: None,

@@ -21,7 +21,7 @@ use oncegate_core::{Fence, Identity, Record, State as RecordState};
 use oncegate_http::Peer;
 use oncegate_store::Error;
 
-use super::keys::{may_be_unsettled, parse_identity, without_answer};
+use super::keys::{may_be_unsettled, parse_identity, without_response};
 use super::labels::parse_digest;
 use super::rejection::{Rejection, failed, read};
 use super::sorted_json::SortedJson;
@@ -58,7 +58,7 @@ pub(super) async fn resolve(
         let Ok(record) = record else { continue };
         let found = match &evidence {
             Some(evidence) => Found::Free(evidence[n], *fence),
-            None => Found::by_operator(without_answer(outcome), &record),
+            None => Found::by_operator(without_response(outcome), &record),
         };
         records.push((*identity, record, found));
     }
@@ -151,8 +151,8 @@ async fn read_unknown(
         return Ok(Err(AttemptResult::MovedOn));
     }
     // Drop the stored response: a thousand of them could take a gigabyte of memory.
-    if let RecordState::Unknown { answer, .. } = &mut record.state {
-        *answer = None;
+    if let RecordState::Unknown { response, .. } = &mut record.state {
+        *response = None;
     }
     Ok(Ok(record))
 }

@@ -14,11 +14,11 @@ use oncegate_config::size::Size;
 use oncegate_core::{Meaning, OnUnknown};
 use oncegate_policy::matching::AmbiguousPaths;
 use oncegate_policy::responses::{
-    ClientStreams, OnDisconnect, ProblemForm, SettleTable, StreamedAnswers,
+    ClientStreams, OnDisconnect, ProblemForm, SettleTable, StreamedResponses,
 };
 use oncegate_policy::routes::{
     Guard, InFlight, MissingKey, OldKeys, OnPluginError, OnStoreError, Overlap, PolicySet, Probe,
-    ProbeAnswer, Route, ScopeFallback, exceptions_of,
+    ProbeResponse, Route, ScopeFallback, exceptions_of,
 };
 use oncegate_rules::history::KeyHistory;
 use oncegate_rules::rule::describe_comparison;
@@ -203,10 +203,10 @@ fn guard_settings(guard: &Guard) -> api::GuardSettings {
         two_phase: *two_phase,
         max_body: Size(*max_body).spelled(),
         max_answer: Size(*max_answer).spelled(),
-        stream_answers: match stream.answers {
-            StreamedAnswers::ByType => "by-type".to_owned(),
-            StreamedAnswers::All => "all".to_owned(),
-            StreamedAnswers::None => "none".to_owned(),
+        stream_answers: match stream.responses {
+            StreamedResponses::ByType => "by-type".to_owned(),
+            StreamedResponses::All => "all".to_owned(),
+            StreamedResponses::None => "none".to_owned(),
         },
         stream_on_disconnect: match stream.on_disconnect {
             OnDisconnect::Continue => "continue".to_owned(),
@@ -276,9 +276,9 @@ fn probe_settings(probe: &Probe) -> api::ProbeSettings {
         timeout: probe.timeout.spelled(),
         tries: probe.tries,
         pause: probe.pause.spelled(),
-        answer: match probe.answer {
-            ProbeAnswer::Probe => "probe".to_owned(),
-            ProbeAnswer::Nothing => "none".to_owned(),
+        response: match probe.response {
+            ProbeResponse::Probe => "probe".to_owned(),
+            ProbeResponse::Nothing => "none".to_owned(),
         },
     }
 }

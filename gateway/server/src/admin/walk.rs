@@ -20,9 +20,9 @@ use crate::records::label::{self, Label};
 
 /// After this time, a page begins no further part.
 const PAGE_TIME: Duration = Duration::from_secs(1);
-/// After this many records, a page begins no further part. This bounds the size of an answer.
+/// After this many records, a page begins no further part. This bounds the size of a response.
 const PAGE_RECORDS: usize = 10_000;
-/// How many records are in memory at a time. Each may have a large answer.
+/// How many records are in memory at a time. Each may have a large response.
 const PART_RECORDS: usize = 250;
 /// How many store commands of one admin call run at a time.
 pub(super) const COMMANDS_AT_ONCE: usize = 64;

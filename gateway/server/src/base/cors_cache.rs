@@ -64,7 +64,7 @@ impl CorsGrant {
     }
 }
 
-/// Removes from a stored answer the CORS headers that name another origin.
+/// Removes from a stored response the CORS headers that name another origin.
 pub(crate) fn remove_foreign_grants(headers: &mut HeaderMap, origin: Option<&HeaderValue>) {
     let is_named = |value: &HeaderValue| *value != ANYONE;
     let is_other = |value: &HeaderValue| is_named(value) && Some(value) != origin;
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stored_answer_loses_grants_for_other_origins() {
+    fn a_stored_response_loses_grants_for_other_origins() {
         let stored = || {
             headers(&[
                 ("access-control-allow-origin", "https://shop.example"),

@@ -15,7 +15,7 @@ pub(crate) enum Step {
     Cleared,
     /// After the last check, before the upstream connection is used.
     Sending,
-    /// The upstream's whole answer has arrived.
+    /// The upstream's whole response has arrived.
     Answered,
     Recorded,
     /// The client is about to be answered.

@@ -3,7 +3,7 @@
 
 use http::header::AsHeaderName;
 use http::{HeaderMap, HeaderName, HeaderValue};
-use oncegate_core::Answer;
+use oncegate_core::StoredResponse;
 use oncegate_http::headers::remove_all;
 
 /// Defines each header together with its row in the manual: direction and meaning.
@@ -43,9 +43,9 @@ headers! {
 const GATEWAY_ONLY: [HeaderName; 11] =
     [STATUS, EXPIRES, REPLAYED, COMPLETED, RETRY, HOP, FENCE, RECEIPT, KEEP, TRACE, REASON];
 
-/// The `traceparent` that is stored with an answer.
-pub(crate) fn trace_of(answer: &Answer) -> Option<&str> {
-    let (_, value) = answer.headers.iter().find(|(name, _)| *name == TRACE.as_str())?;
+/// The `traceparent` that is stored with a response.
+pub(crate) fn trace_of(response: &StoredResponse) -> Option<&str> {
+    let (_, value) = response.headers.iter().find(|(name, _)| *name == TRACE.as_str())?;
     std::str::from_utf8(value).ok()
 }
 

@@ -33,9 +33,9 @@ macro_rules! outcomes {
 }
 
 outcomes! {
-    /// Executed now, with an answer that is final.
+    /// Executed now, with a response that is final.
     Fresh "fresh"
-    /// Given the stored answer of an earlier execution.
+    /// Given the stored response of an earlier execution.
     Replayed "replayed"
     /// Told that an earlier attempt still runs.
     InProgress "in-progress"
@@ -49,7 +49,7 @@ outcomes! {
     Unconfirmed "unconfirmed"
     /// Not executed; the key is free again.
     Released "released"
-    /// Executed earlier; the answer was not kept.
+    /// Executed earlier; the response was not kept.
     Tombstone "tombstone"
     /// Refused: executed earlier, and its record has expired.
     Expired "expired"
@@ -65,9 +65,9 @@ outcomes! {
     Refused "refused"
     /// `answer_within` has passed. The execution continues.
     StillRunning "still-running"
-    /// Executed now, but the answer could not be stored.
+    /// Executed now, but the response could not be stored.
     NotStored "not-stored"
-    /// The client disconnected before the answer. A started execution continues.
+    /// The client disconnected before the response. A started execution continues.
     ClientGone "client-gone"
     /// Not guarded: passed through.
     Passed "passed"

@@ -16,7 +16,9 @@ use std::time::Duration;
 use axum::body::Body;
 use http::{HeaderValue, Response, StatusCode, header};
 use oncegate_core::UnknownReason;
-use oncegate_http::listener::{ConnectionMetrics, HeadLimit, LastAnswer, Refusal, RefusalHandler};
+use oncegate_http::listener::{
+    ConnectionMetrics, HeadLimit, LastResponse, Refusal, RefusalHandler,
+};
 use oncegate_http::upstream::Unreachable;
 use oncegate_plugin_host::{DeriveError, GatewayRefusal, Refusal as PluginRefusal};
 use oncegate_policy::process::ProblemSettings;
@@ -76,9 +78,9 @@ pub(crate) enum Problem {
     OutcomeUnknown(UnknownReason),
     /// This attempt was sent, and its outcome is unknown.
     AttemptUnknown(UnknownReason),
-    /// The request was sent with a receipt, and no attempt got a confirmed answer.
+    /// The request was sent with a receipt, and no attempt got a confirmed response.
     Unconfirmed,
-    /// The operation ran, but its answer was not stored. Holds the upstream's status, if it is
+    /// The operation ran, but its response was not stored. Holds the upstream's status, if it is
     /// known.
     AnswerNotKept(Option<u16>),
     /// The operation ran, but nothing shows that its response belongs to this request's caller.
@@ -158,17 +160,17 @@ impl Problem {
         })
     }
 
-    /// The terminal outcome that goes with this answer.
+    /// The terminal outcome that goes with this response.
     pub(crate) fn outcome(&self) -> Outcome {
         self.row().outcome
     }
 
-    /// The stable name, in the answer and in metrics.
+    /// The stable name, in the response and in metrics.
     pub(crate) fn code(&self) -> &'static str {
         self.row().code
     }
 
-    /// The status code of the answer, unless a contract changes it.
+    /// The status code of the response, unless a contract changes it.
     pub(crate) fn status(&self) -> u16 {
         self.row().status
     }
@@ -267,7 +269,7 @@ impl Problem {
         *response.status_mut() =
             StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         if self.closes_connection() {
-            response.extensions_mut().insert(LastAnswer);
+            response.extensions_mut().insert(LastResponse);
         }
         let headers = response.headers_mut();
         headers.reserve(USUAL_HEADERS);

@@ -33,7 +33,7 @@ use crate::base::problem::Problem;
 const SHORT_BODY_BYTES: usize = 64 << 10;
 const SHORT_BODY_TIME: Duration = Duration::from_millis(100);
 
-/// Reads the body. Above the limit the answer is 413, with or without `Content-Length`.
+/// Reads the body. Above the limit the response is 413, with or without `Content-Length`.
 pub(crate) async fn buffer(routed: Routed, caller: Caller) -> Result<Buffered, Exit> {
     let Routed { context, mut parts, params, body } = routed;
     let mut reader = BodyReader::new(&context, &parts, body);

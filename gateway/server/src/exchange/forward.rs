@@ -1,8 +1,8 @@
 //! Step 5: send the request upstream once, with its key, and classify the result by what is
 //! *known*. Only a request with a receipt may be sent again.
 
-pub(super) mod answer_reader;
 mod attempt;
+pub(super) mod response_reader;
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ use crate::base::headers;
 use crate::base::problem::Problem;
 use crate::telemetry::metrics::Violation;
 
-/// Checks the lease once more, sends the request, and buffers the answer unless it is a stream or too
+/// Checks the lease once more, sends the request, and buffers the response unless it is a stream or too
 /// large.
 pub(crate) async fn forward(granted: Granted) -> Result<Forwarded, Exit> {
     let Granted { mut permit, mut keyed } = granted;

@@ -115,8 +115,8 @@ pub(crate) struct Gateway {
     pub(crate) overload: Overload,
     /// Runs long computations.
     pub(crate) blocking_pool: BlockingPool,
-    /// Parses large answers. An answer that is not stored yet must not wait behind new requests.
-    pub(crate) answer_pool: BlockingPool,
+    /// Parses large responses. A response that is not stored yet must not wait behind new requests.
+    pub(crate) response_pool: BlockingPool,
     /// For the bodies of guarded requests.
     pub(crate) body_timeouts: BodyTimeouts,
     /// Peers whose forwarding headers are trusted.
@@ -202,7 +202,7 @@ impl Gateway {
             store_warning: None,
             file_shortage: None,
             overload: Overload::new(&settings.overload),
-            answer_pool: BlockingPool::default(),
+            response_pool: BlockingPool::default(),
             body_timeouts: BodyTimeouts {
                 timeout: settings.listener.body_timeout,
                 min_rate: settings.listener.min_body_rate,

@@ -21,7 +21,7 @@ pub(super) enum ClientKind {
         rpc: Rpc,
         content_type: Option<HeaderValue>,
     },
-    /// A browser, which shows the answer to a person.
+    /// A browser, which shows the response to a person.
     Navigation,
 }
 

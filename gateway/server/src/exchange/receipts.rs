@@ -8,12 +8,12 @@
 //! |---|---|---|
 //! | Is the handler known to keep receipts? If not, the request is sent only once. | `handler` | `reserve` |
 //! | May a retry take over a record with an unknown outcome? | `takeover` | `reserve` |
-//! | Which receipts are sent, and does the answer confirm them? | `header` | `forward`, `pass` |
+//! | Which receipts are sent, and does the response confirm them? | `header` | `forward`, `pass` |
 //! | Does another attempt follow? | `resend` | `forward` |
-//! | What does the last answer mean for the key, and for the route? | `ending`, `success` | `record`, `stream` |
+//! | What does the last response mean for the key, and for the route? | `ending`, `success` | `record`, `stream` |
 //!
 //! Once an attempt may have run, the request is *in doubt*, and its permit says so. From then on only a confirmed
-//! answer ends it. Any other answer says nothing about that attempt, so it neither frees the key nor is stored.
+//! answer ends it. Any other response says nothing about that attempt, so it neither frees the key nor is stored.
 //!
 //! The look-up computes the ids together with the identities. [`crate::fleet::receipts`] knows whose receipts are
 //! believed, and decides whether a request is sent again.

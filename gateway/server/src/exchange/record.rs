@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use axum::body::Body;
 use http::response::Parts;
-use oncegate_core::{Answer, Ending, Meaning, TombstoneReason, UnknownReason};
+use oncegate_core::{Ending, Meaning, StoredResponse, TombstoneReason, UnknownReason};
 
-use super::answer::settle::{self, Disposition, UpstreamAnswer};
-use super::answer::stored_answer::to_stored;
 use super::execution::permit::{ClaimedRecord, Dispatched, WriteResult};
 use super::execution::repeats::{self, Delivery};
 use super::execution::stage::{CallOutcome, Called, Keyed, Recorded, ReplyContent};
 use super::request::context::Context;
 use super::request::protocol::{Finding, with_trailers};
+use super::response::settle::{self, Disposition, UpstreamResponse};
+use super::response::stored_response::to_stored;
 use super::{probe, receipts};
 use crate::base::headers;
 use crate::base::outcome::Outcome;
@@ -38,7 +38,7 @@ pub(crate) fn record(called: Called) -> impl Future<Output = Recorded> {
     record_for(called, has_client)
 }
 
-/// As [`record`], for an answer that has other readers than the request's client.
+/// As [`record`], for a response that has other readers than the request's client.
 pub(crate) async fn record_for(called: Called, has_client: bool) -> Recorded {
     let Called { permit, keyed, outcome } = called;
     let context = keyed.buffered.context.clone();
@@ -58,31 +58,31 @@ pub(crate) async fn record_for(called: Called, has_client: bool) -> Recorded {
                 true => Problem::Unconfirmed,
                 false => Problem::AttemptUnknown(reason),
             };
-            permit.finish(Ending::Unknown { reason, answer: None }).await;
+            permit.finish(Ending::Unknown { reason, response: None }).await;
             Recorded::problem(context, problem)
         }
         CallOutcome::Whole { head, body, trailers } => {
-            let answer = UpstreamAnswer::new(&head, Some(&body), trailers.as_deref(), None);
-            let (disposition, stored) = settle(&permit, &keyed, answer).await;
+            let response = UpstreamResponse::new(&head, Some(&body), trailers.as_deref(), None);
+            let (disposition, stored) = settle(&permit, &keyed, response).await;
             let body = Body::from(context.gateway.overload.fresh(body));
             let body = with_trailers(body, trailers.map(|trailers| *trailers));
             finish(&keyed, permit, disposition, stored, (head, body), has_client).await
         }
         CallOutcome::TooLarge { head, body } => {
-            let answer = UpstreamAnswer::new(&head, None, None, None);
-            let (disposition, stored) = settle(&permit, &keyed, answer).await;
+            let response = UpstreamResponse::new(&head, None, None, None);
+            let (disposition, stored) = settle(&permit, &keyed, response).await;
             finish(&keyed, permit, disposition, stored, (head, body), has_client).await
         }
         CallOutcome::Streamed { head, body, trailers, finding } => {
-            let answer =
-                UpstreamAnswer::new(&head, body.as_ref(), trailers.as_deref(), Some(finding));
-            let (disposition, stored) = settle(&permit, &keyed, answer).await;
+            let response =
+                UpstreamResponse::new(&head, body.as_ref(), trailers.as_deref(), Some(finding));
+            let (disposition, stored) = settle(&permit, &keyed, response).await;
             drop(body);
             finish(&keyed, permit, disposition, stored, (head, Body::empty()), has_client).await
         }
     };
     let head = match &recorded.content {
-        ReplyContent::Answer(head, _) => Some(&**head),
+        ReplyContent::Response(head, _) => Some(&**head),
         ReplyContent::Problem(_) => None,
     };
     let ended = Ended { outcome: recorded.outcome, head, kept_for: recorded.kept_for, has_client };
@@ -125,34 +125,39 @@ fn report_unknown(keyed: &Keyed, claimed: &ClaimedRecord) {
     probe::became_unknown(keyed, claimed.identity, claimed.claim.fence);
 }
 
-/// Decides what the answer means, and renews the lease if that may take time. Also returns the answer to
+/// Decides what the response means, and renews the lease if that may take time. Also returns the response to
 /// store, or why there is none.
 async fn settle(
     permit: &Dispatched,
     keyed: &Keyed,
-    answer: UpstreamAnswer<'_>,
-) -> (Disposition, Result<Answer, TombstoneReason>) {
+    response: UpstreamResponse<'_>,
+) -> (Disposition, Result<StoredResponse, TombstoneReason>) {
     let request = &keyed.buffered;
-    let settling = pin!(settle::settle(request, answer));
-    let disposition = match settle::may_wait(request, answer) {
+    let settling = pin!(settle::settle(request, response));
+    let disposition = match settle::may_wait(request, response) {
         true => permit.renewing(settling).await,
         false => settling.await,
     };
-    let disposition = receipts::disposition(keyed, permit, answer, disposition).await;
+    let disposition = receipts::disposition(keyed, permit, response, disposition).await;
     // A stream that never answers this call is not stored, because its replay would leave a retry waiting. But
     // an upstream with receipts may have repeated the stream of an earlier attempt. Its result then only has
     // that attempt's JSON-RPC id, which a replay replaces.
     let is_unanswered = disposition.finding == Finding::Unanswered
-        && !receipts::may_be_found(keyed, permit, &answer.head.headers, Some(disposition.finding));
-    let stored = match answer.body {
+        && !receipts::may_be_found(
+            keyed,
+            permit,
+            &response.head.headers,
+            Some(disposition.finding),
+        );
+    let stored = match response.body {
         None => Err(TombstoneReason::TooLarge),
         Some(_) if !disposition.keep || is_unanswered => Err(TombstoneReason::ToldNotTo),
         Some(body) => Ok(to_stored(
             &request.context,
             &request.parts.headers,
-            answer.head,
+            response.head,
             body,
-            answer.trailers,
+            response.trailers,
         )),
     };
     (disposition, stored)
@@ -164,7 +169,7 @@ async fn finish(
     keyed: &Keyed,
     mut permit: Dispatched,
     disposition: Disposition,
-    stored: Result<Answer, TombstoneReason>,
+    stored: Result<StoredResponse, TombstoneReason>,
     (head, body): (Box<Parts>, Body),
     has_client: bool,
 ) -> Recorded {
@@ -194,7 +199,7 @@ async fn finish(
         Meaning::Unknown => {
             let outcome = receipts::open_outcome(keyed, &permit);
             let reason = permit.reservation().doubt.unwrap_or(UnknownReason::AmbiguousStatus);
-            let ending = Ending::Unknown { reason, answer: stored.ok() };
+            let ending = Ending::Unknown { reason, response: stored.ok() };
             permit.finish(ending).await;
             outcome
         }
@@ -204,21 +209,27 @@ async fn finish(
                 Box::pin(keep_undelivered(keyed, &mut permit, retention, once_delivered)).await;
             }
             let ending = match stored {
-                Ok(mut answer) => {
-                    permit.reservation().label.without_open_parts().add_to(&mut answer);
-                    Ending::Completed(with_trace_origin(&context, answer).into())
+                Ok(mut response) => {
+                    permit.reservation().label.without_open_parts().add_to(&mut response);
+                    Ending::Completed(with_trace_origin(&context, response).into())
                 }
                 Err(reason) => Ending::Tombstone { status, reason },
             };
             match permit.finish(ending).await {
                 WriteResult::Stored => Outcome::Fresh,
-                // The client still gets its answer, marked as not stored.
+                // The client still gets its response, marked as not stored.
                 WriteResult::Pending | WriteResult::Superseded => Outcome::NotStored,
             }
         }
     };
     let kept_for = (outcome == Outcome::Fresh).then_some(retention);
-    Recorded { context, outcome, content: ReplyContent::Answer(head, body), kept_for, may_be_found }
+    Recorded {
+        context,
+        outcome,
+        content: ReplyContent::Response(head, body),
+        kept_for,
+        may_be_found,
+    }
 }
 
 /// Applies `keep_undelivered` to a final response whose client has gone. Call it before the response is stored:
@@ -240,12 +251,12 @@ async fn keep_undelivered(
     }
 }
 
-/// Adds the execution's trace context to the stored answer, so that replays can link to it.
-fn with_trace_origin(context: &Context, mut answer: Answer) -> Answer {
+/// Adds the execution's trace context to the stored response, so that replays can link to it.
+fn with_trace_origin(context: &Context, mut response: StoredResponse) -> StoredResponse {
     if let Some(origin) = context.telemetry.trace.as_ref().and_then(Trace::origin) {
-        answer.headers.push((headers::TRACE.as_str().to_owned(), origin.into_bytes()));
+        response.headers.push((headers::TRACE.as_str().to_owned(), origin.into_bytes()));
     }
-    answer
+    response
 }
 
 impl Recorded {

@@ -18,20 +18,20 @@ mod wait;
 use std::time::Duration;
 
 use http::header;
-use oncegate_core::{Answer, Identity, OnUnknown, ReserveVerdict, TombstoneReason};
+use oncegate_core::{Identity, OnUnknown, ReserveVerdict, StoredResponse, TombstoneReason};
 use oncegate_policy::responses::listed_status;
 use oncegate_policy::routes::{InFlight, OnStoreError};
 use tokio::time::Instant;
 
 pub(super) use self::attempt::{ReserveError, ReserveOutcome, reserve_all};
 use self::wait::reserve_or_wait;
-use super::answer::settle::STILL_RUNNING;
 use super::execution::repeats::{self, Finished};
 use super::execution::stage::{Buffered, Decided, Exit, Granted, Keyed};
 use super::keys::identity::CredentialRole;
 use super::keys::lookup::{Access, PlannedRecord};
 use super::request::context::Context;
 use super::request::reply::Reply;
+use super::response::settle::STILL_RUNNING;
 use super::{authenticate, probe, respond};
 use crate::base::headers;
 use crate::base::outcome::Outcome;
@@ -44,7 +44,7 @@ pub(crate) async fn reserve(mut keyed: Box<Keyed>) -> Result<Decided, Exit> {
     let context = keyed.buffered.context.clone();
     let guard = context.guard();
     let needs = context.protocol().needs();
-    if needs.uncompressed_answer {
+    if needs.uncompressed_response {
         let Buffered { parts, view, .. } = &mut keyed.buffered;
         parts.headers = view.headers.clone();
         parts.headers.remove(header::ACCEPT_ENCODING);
@@ -77,10 +77,10 @@ pub(crate) async fn reserve(mut keyed: Box<Keyed>) -> Result<Decided, Exit> {
         Ok(ReserveOutcome::Granted(permit)) => Ok(Decided::Execute(Granted { permit, keyed })),
         Ok(ReserveOutcome::Joined(reply)) => Ok(Decided::Answered(reply)),
         Ok(ReserveOutcome::Refused { verdict, identity }) => {
-            if let ReserveVerdict::Replay { answer, ran_for, .. } = &verdict {
-                count_replay(&context, answer, *ran_for);
+            if let ReserveVerdict::Replay { response, ran_for, .. } = &verdict {
+                count_replay(&context, response, *ran_for);
             }
-            Ok(answer(&keyed, &identity, verdict).await)
+            Ok(respond(&keyed, &identity, verdict).await)
         }
         Err(error) => Err(exit_for(keyed, &error)),
     }
@@ -88,7 +88,7 @@ pub(crate) async fn reserve(mut keyed: Box<Keyed>) -> Result<Decided, Exit> {
 
 /// Responds from the record under `identity`. If the caller learns an outcome by that, notes it in the caller's
 /// deliveries (see `repeats.rs`).
-async fn answer(keyed: &Keyed, identity: &Identity, verdict: ReserveVerdict) -> Decided {
+async fn respond(keyed: &Keyed, identity: &Identity, verdict: ReserveVerdict) -> Decided {
     let finished = keyed.deliveries.as_ref().and_then(|_| Finished::of(&verdict));
     let reply = Box::new(reply_from(keyed, identity, verdict));
     if let Some(finished) = finished
@@ -132,10 +132,10 @@ async fn reserve_or_probe(
     // One probe for the record that is there, and one for a record that has replaced it.
     const PROBES_MAX: usize = 2;
     let mut outcome = reserve_unless_in_flight(keyed, OnUnknown::Hold).await?;
-    if let ReserveOutcome::Refused { verdict: ReserveVerdict::Replay { answer, .. }, identity } =
+    if let ReserveOutcome::Refused { verdict: ReserveVerdict::Replay { response, .. }, identity } =
         &outcome
     {
-        let status = answer.status;
+        let status = response.status;
         probe::replayed(keyed, status, identity).await;
     }
     for _ in 0..PROBES_MAX {
@@ -161,7 +161,7 @@ async fn reserve_possible_read(keyed: Box<Keyed>, reason: PassReason) -> Result<
         Ok(ReserveOutcome::Refused { verdict, identity })
             if pass_as_read(&keyed, &verdict).is_none() =>
         {
-            Ok(answer(&keyed, &identity, verdict).await)
+            Ok(respond(&keyed, &identity, verdict).await)
         }
         Ok(ReserveOutcome::Joined(reply)) => Ok(Decided::Answered(reply)),
         // The limit on new keys does not apply, because the key of a read is not kept.
@@ -200,12 +200,15 @@ fn reply_from(keyed: &Keyed, identity: &Identity, mut verdict: ReserveVerdict) -
         ) => {
             return keyed.buffered.context.problem(&Problem::AnswerWithheld(why));
         }
-        (Some(Access::Closed(_)), ReserveVerdict::Unknown { answer, .. }) => *answer = None,
+        (Some(Access::Closed(_)), ReserveVerdict::Unknown { response, .. }) => *response = None,
         (
             Some(Access::Sender),
-            ReserveVerdict::Replay { answer, .. }
-            | ReserveVerdict::Unknown { answer: Some(answer), .. },
-        ) => *answer = Answer { status: answer.status, headers: Vec::new(), body: Vec::new() },
+            ReserveVerdict::Replay { response, .. }
+            | ReserveVerdict::Unknown { response: Some(response), .. },
+        ) => {
+            *response =
+                StoredResponse { status: response.status, headers: Vec::new(), body: Vec::new() }
+        }
         _ => {}
     }
     reply_for(&keyed.buffered, verdict)
@@ -225,16 +228,16 @@ pub(super) fn reply_for(request: &Buffered, verdict: ReserveVerdict) -> Reply {
             let status = context.guard().in_flight_status;
             context.problem(&Problem::InProgress { status, retry_after })
         }
-        ReserveVerdict::Replay { answer, at, expires_in, .. } => {
-            respond::replay(request, answer, at, expires_in)
+        ReserveVerdict::Replay { response, at, expires_in, .. } => {
+            respond::replay(request, response, at, expires_in)
         }
         ReserveVerdict::NotKept { status, reason, expires_in } => {
             let status = (reason != TombstoneReason::Resolved).then_some(status);
             respond::with_expiry(context.problem(&Problem::AnswerNotKept(status)), expires_in)
         }
-        ReserveVerdict::Unknown { reason, answer } => {
-            let reply = match answer {
-                Some(answer) => respond::unknown(request, answer),
+        ReserveVerdict::Unknown { reason, response } => {
+            let reply = match response {
+                Some(response) => respond::unknown(request, response),
                 None => context.problem(&Problem::OutcomeUnknown(reason)),
             };
             match &context.guard().probe {
@@ -274,14 +277,14 @@ fn exit_for(keyed: Box<Keyed>, error: &ReserveError) -> Exit {
 }
 
 /// Counts the time and the amount that a replay saves, and links its trace to that of the execution.
-fn count_replay(context: &Context, answer: &Answer, ran_for: Duration) {
+fn count_replay(context: &Context, response: &StoredResponse, ran_for: Duration) {
     if let Some(metrics) = context.telemetry.metrics() {
         let mut attributes = context.telemetry.attributes().iter();
         let amount = attributes.find(|(name, _)| name == "amount").map(|(_, value)| value.as_str());
         metrics.saved(ran_for, amount);
     }
     if let Some(trace) = &context.telemetry.trace
-        && let Some(origin) = headers::trace_of(answer)
+        && let Some(origin) = headers::trace_of(response)
     {
         trace.link_to(origin);
     }

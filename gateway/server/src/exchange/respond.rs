@@ -6,15 +6,15 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use axum::body::Body;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, header};
-use oncegate_core::{Answer, Timestamp};
+use oncegate_core::{StoredResponse, Timestamp};
 use oncegate_plugin_host::Replay;
 
-use super::answer::echo;
-use super::answer::stored_answer::StoredHead;
 use super::execution::stage::{Buffered, Recorded, ReplyContent};
 use super::pass::report_unprotected;
 use super::request::protocol::{self, with_trailers};
 use super::request::reply::{Draft, Reply};
+use super::response::echo;
+use super::response::stored_response::StoredHead;
 use crate::base::clock;
 use crate::base::cors_cache::remove_foreign_grants;
 use crate::base::date::http_date;
@@ -26,7 +26,7 @@ use crate::base::problem::Problem;
 pub(crate) fn fresh(recorded: Recorded) -> Reply {
     let Recorded { context, mut outcome, content, kept_for, may_be_found } = recorded;
     let reply = match content {
-        ReplyContent::Answer(mut head, body) => {
+        ReplyContent::Response(mut head, body) => {
             // A request that may be a read, according to its protocol, may have been executed. So the client is
             // not told that the key is free.
             if let (Outcome::Released, Some(reason)) =
@@ -52,14 +52,14 @@ pub(crate) fn fresh(recorded: Recorded) -> Reply {
     }
 }
 
-/// Replays the stored answer of an earlier execution.
+/// Replays the stored response of an earlier execution.
 pub(crate) fn replay(
     request: &Buffered,
-    answer: Answer,
+    response: StoredResponse,
     at: Timestamp,
     expires_in: Duration,
 ) -> Reply {
-    let Some(mut reply) = stored(request, Outcome::Replayed, answer) else {
+    let Some(mut reply) = stored(request, Outcome::Replayed, response) else {
         return request.context.problem(&Problem::Overloaded);
     };
     let headers = reply.response.headers_mut();
@@ -67,10 +67,10 @@ pub(crate) fn replay(
     with_expiry(reply, expires_in)
 }
 
-/// Replays the ambiguous answer of an execution with an unknown outcome, marked as such.
-pub(crate) fn unknown(request: &Buffered, answer: Answer) -> Reply {
+/// Replays the ambiguous response of an execution with an unknown outcome, marked as such.
+pub(crate) fn unknown(request: &Buffered, response: StoredResponse) -> Reply {
     let overloaded = || request.context.problem(&Problem::Overloaded);
-    stored(request, Outcome::Unknown, answer).unwrap_or_else(overloaded)
+    stored(request, Outcome::Unknown, response).unwrap_or_else(overloaded)
 }
 
 /// The response of a retry that has joined a running stream.
@@ -84,10 +84,10 @@ pub(super) fn joined(request: &Buffered, stored: StoredHead, body: Body) -> Repl
 }
 
 /// Builds a reply from a stored response. `None` if the memory budget for responses is used up.
-fn stored(request: &Buffered, outcome: Outcome, mut answer: Answer) -> Option<Reply> {
+fn stored(request: &Buffered, outcome: Outcome, mut response: StoredResponse) -> Option<Reply> {
     let overload = &request.context.gateway.overload;
-    let body = overload.replay(take(&mut answer.body))?;
-    let StoredHead { mut head, trailers, remembered, echoed } = answer.into();
+    let body = overload.replay(take(&mut response.body))?;
+    let StoredHead { mut head, trailers, remembered, echoed } = response.into();
     let dropped_headers = &request.context.guard().replay_drop;
     echo::adapt(&mut head.headers, echoed, &request.view.headers, dropped_headers);
     let response =

@@ -88,7 +88,7 @@ pub(super) fn route(
     }
     let path = target::filed_path(&parts);
     telemetry.set_endpoint(Endpoint::of(context.operation(), parts.method.as_str(), path));
-    // A client sees nothing of an answer before it is stored, so 1xx responses are not forwarded.
+    // A client sees nothing of a response before it is stored, so 1xx responses are not forwarded.
     parts.extensions.remove::<Interim>();
     // Strip before deriving: a header that does not go upstream must not affect the key or scope.
     oncegate_http::headers::strip_hop_by_hop(&mut parts.headers, context.key_header());

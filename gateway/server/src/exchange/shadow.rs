@@ -1,7 +1,7 @@
 //! Shadow mode: forwards a request as if it were unguarded, and works out in parallel what the
 //! guard would do.
 //!
-//! The key is derived, reserved and compared as usual, and the answer is stored as usual. So the
+//! The key is derived, reserved and compared as usual, and the response is stored as usual. So the
 //! route can be enforced at any moment. Clients and upstreams see only two differences: the request
 //! body is buffered first, up to the route's limits, and a disconnect does not cancel the upstream
 //! request.
@@ -14,14 +14,13 @@ use std::sync::Arc;
 use axum::body::Body;
 use bytes::Bytes;
 use http::{Response, header};
-use oncegate_core::{Answer, OnUnknown, ReserveVerdict};
+use oncegate_core::{OnUnknown, ReserveVerdict, StoredResponse};
 use oncegate_http::upstream::CallError;
 use oncegate_policy::responses::OnDisconnect;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until};
 
 use self::tee::{DrainLimit, Tee};
-use super::answer::settle;
 use super::authenticate::Caller;
 use super::body::{BodyReader, Stop};
 use super::execution::repeats;
@@ -30,6 +29,7 @@ use super::forward::{is_stream, reason_of, send, strip_hop_headers};
 use super::request::context::Context;
 use super::request::reply::{LateOutcome, Reply};
 use super::reserve::{ReserveOutcome, pass_as_read, reply_for, reserve_all};
+use super::response::settle;
 use super::route::head;
 use super::{authenticate, body, derive, pass, record, stream};
 use crate::base::outcome::Outcome;
@@ -121,14 +121,14 @@ fn unprotected(why: PassReason) -> LateOutcome {
 /// carries what the guard would have decided, and `client` carries the reply for the client.
 async fn forward_and_observe(keyed: Box<Keyed>) -> Reply {
     let context = keyed.buffered.context.clone();
-    let (answer_sender, answer) = oneshot::channel();
+    let (response_sender, response) = oneshot::channel();
     let (verdict_sender, verdict) = oneshot::channel();
     let (client_sender, client) = oneshot::channel();
     let parts = keyed.buffered.parts.clone();
     let body = keyed.buffered.body().clone();
-    context.gateway.spawn_tracked(observe(keyed, verdict_sender, answer));
-    let calling = call(context.clone(), parts, body, answer_sender);
-    // If the client has disconnected, the tee reads the answer to its end.
+    context.gateway.spawn_tracked(observe(keyed, verdict_sender, response));
+    let calling = call(context.clone(), parts, body, response_sender);
+    // If the client has disconnected, the tee reads the response to its end.
     context.gateway.spawn_tracked(async move { drop(client_sender.send(calling.await)) });
     let Ok(answered) = client.await else { return context.problem(&Problem::Internal) };
     let (ending, reply) = answered;
@@ -136,7 +136,7 @@ async fn forward_and_observe(keyed: Box<Keyed>) -> Reply {
     Reply { late_outcome: Some(verdict), ..ending.apply_to(reply) }
 }
 
-/// Calls the upstream. The answer is streamed to the client, and [`observe`] gets a copy.
+/// Calls the upstream. The response is streamed to the client, and [`observe`] gets a copy.
 async fn call(
     context: Context,
     mut parts: Box<http::request::Parts>,
@@ -189,11 +189,11 @@ async fn call(
     }
 }
 
-/// Reserves as the guard would, reports the outcome, and stores the upstream's answer.
+/// Reserves as the guard would, reports the outcome, and stores the upstream's response.
 async fn observe(
     mut keyed: Box<Keyed>,
     sender: oneshot::Sender<LateOutcome>,
-    answer: oneshot::Receiver<CallOutcome>,
+    response: oneshot::Receiver<CallOutcome>,
 ) {
     let context = keyed.buffered.context.clone();
     if repeats::applies(&keyed) {
@@ -217,8 +217,8 @@ async fn observe(
                 drop(plugin.remember().await);
             }
             // `answer` fails only because of a bug. The permit is then dropped undecided, which reports it.
-            if let Ok(outcome) = permit.renewing(pin!(answer)).await {
-                // The answer has gone to the client already.
+            if let Ok(outcome) = permit.renewing(pin!(response)).await {
+                // The response has gone to the client already.
                 record::record_for(Called { permit, keyed, outcome }, true).await;
             }
             return;
@@ -230,8 +230,8 @@ async fn observe(
             return;
         }
     };
-    let stored_answer = match &verdict {
-        ReserveVerdict::Replay { answer, .. } => Some(answer.clone()),
+    let stored_response = match &verdict {
+        ReserveVerdict::Replay { response, .. } => Some(response.clone()),
         ReserveVerdict::Proceed { .. }
         | ReserveVerdict::Mismatch
         | ReserveVerdict::Busy { .. }
@@ -244,15 +244,15 @@ async fn observe(
         return;
     }
     let _ = sender.send(LateOutcome::from(&reply_for(&keyed.buffered, verdict)));
-    if let (Some(stored_answer), Ok(CallOutcome::Whole { head, body, .. })) =
-        (stored_answer, answer.await)
+    if let (Some(stored_response), Ok(CallOutcome::Whole { head, body, .. })) =
+        (stored_response, response.await)
     {
-        compare(&keyed, &stored_answer, head.status.as_u16(), &body);
+        compare(&keyed, &stored_response, head.status.as_u16(), &body);
     }
 }
 
 /// Counts whether the upstream answered a duplicate as it answered the first request.
-fn compare(keyed: &Keyed, first: &Answer, status: u16, body: &Bytes) {
+fn compare(keyed: &Keyed, first: &StoredResponse, status: u16, body: &Bytes) {
     let is_same = first.status == status && first.body == body[..];
     if let Some(metrics) = keyed.buffered.context.telemetry.metrics() {
         metrics.answered_again(keyed.plan.is_derived, is_same);

@@ -462,7 +462,7 @@ async fn upstream(world: Arc<World>, mut pipe: DuplexStream) {
             drop(stream(&mut pipe, number, count, fault >= 45).await);
         }
         26..32 => {
-            // Half an answer.
+            // Half a response.
             drop(pipe.write_all(b"HTTP/1.1 201 Created\r\ncontent-length: 99\r\n\r\nrun").await);
         }
         _ => respond(&mut pipe, 201, &format!("run {number}")).await,
@@ -490,12 +490,12 @@ fn key_and_fence(head: &str) -> (usize, Option<u64>) {
 }
 
 async fn respond(pipe: &mut DuplexStream, status: u16, body: &str) {
-    let answer = format!(
+    let response = format!(
         "HTTP/1.1 {status} Simulated\r\ncontent-length: {}\r\nconnection: close\r\n\r\n{body}",
         body.len()
     );
     // The gateway may have disconnected.
-    drop(pipe.write_all(answer.as_bytes()).await);
+    drop(pipe.write_all(response.as_bytes()).await);
 }
 
 /// The first `count` events of an execution's stream.
@@ -708,10 +708,10 @@ async fn simulate(fixture: &Arc<Fixture>, world: &Arc<World>) -> Result<(), Stri
             world.clock.pass(by);
         });
     }
-    let mut answers: BTreeMap<usize, Vec<(String, String)>> = BTreeMap::new();
+    let mut responses: BTreeMap<usize, Vec<(String, String)>> = BTreeMap::new();
     for client in clients {
         let (key, got) = client.await.map_err(|error| error.to_string())?;
-        answers.entry(key).or_default().extend(got);
+        responses.entry(key).or_default().extend(got);
     }
     for trouble in troubles {
         trouble.await.map_err(|error| error.to_string())?;
@@ -726,7 +726,7 @@ async fn simulate(fixture: &Arc<Fixture>, world: &Arc<World>) -> Result<(), Stri
         let before = world.executions(key);
         let (outcome, body) = fixture.attempt(&last.gateway, key).await;
         world.log(format_args!("at last: key {key}: {outcome}: {body:.20}"));
-        let received = answers.remove(&key).unwrap_or_default();
+        let received = responses.remove(&key).unwrap_or_default();
         check_key(key, &before, &world.executions(key), &received, (&outcome, &body))?;
     }
     proxy::simulate(fixture, world).await
@@ -761,8 +761,8 @@ fn check_key(
         if outcome == "broken" && !after.iter().any(begins_with) {
             return Err(format!("key {key}: {body:?} is not the beginning of a stream"));
         }
-        let has_answer = matches!(outcome.as_str(), "fresh" | "replayed" | "not-stored");
-        if has_answer && !ran(body) {
+        let has_response = matches!(outcome.as_str(), "fresh" | "replayed" | "not-stored");
+        if has_response && !ran(body) {
             return Err(format!("key {key}: {outcome} {body:?} is no execution's answer"));
         }
     }

@@ -31,11 +31,11 @@ use self::live::{Buffer, Writer};
 use self::offer::{Offer, may_join};
 pub(super) use self::pump::CANCEL_DELAY;
 use self::pump::{Ending, pump};
-use super::answer::stored_answer::{replayed_trailers, to_stored};
 use super::execution::permit::Dispatched;
 use super::execution::stage::{CallOutcome, Called, Keyed, Recorded, ReplyContent};
 use super::request::context::Context;
 use super::request::reply::{LateOutcome, Reply};
+use super::response::stored_response::{replayed_trailers, to_stored};
 use super::{receipts, record, respond};
 use crate::base::framing::Break;
 use crate::base::headers;
@@ -58,7 +58,7 @@ pub(super) fn begin(
     keyed.buffered.free_body();
     let charge = context.gateway.overload.charge();
     let (writer, reader) = Buffer::open(context.guard().max_answer, charge);
-    // The status, or an inner gateway, may show already that the answer is not final.
+    // The status, or an inner gateway, may show already that the response is not final.
     let outcome = receipts::outcome_by_head(&keyed, &permit, &head);
     let (sender, late_outcome) = oneshot::channel();
     let running = Running::new(&keyed, &permit, &head, outcome, writer, sender);
@@ -73,7 +73,7 @@ pub(super) fn begin(
     }));
     head.extensions.insert(reader.fin_watch());
     let body = join::body_of(&head.headers, join::StreamSource::Local(reader));
-    let content = ReplyContent::Answer(Box::new(head), body);
+    let content = ReplyContent::Response(Box::new(head), body);
     let reply = respond::fresh(Recorded { context, outcome, content, kept_for, may_be_found });
     Reply { late_outcome: Some(late_outcome), ..reply }
 }

@@ -11,8 +11,8 @@ use std::time::Duration;
 use futures::{StreamExt as _, stream};
 use oncegate_core::evidence::{self, CheckedResolve, Doubt, Evidence, Execution, Rules};
 use oncegate_core::{
-    Answer, Fence, Identity, OnUnknown, Record, Resolution, ResolveVerdict, State, StateName,
-    Timestamp, UnknownReason,
+    Fence, Identity, OnUnknown, Record, Resolution, ResolveVerdict, State, StateName,
+    StoredResponse, Timestamp, UnknownReason,
 };
 use oncegate_store::{Certainty, Error, ScanFilter};
 use serde_json::{Value, json};
@@ -38,11 +38,11 @@ pub(crate) fn outcome_of(resolution: &Resolution) -> &'static str {
     }
 }
 
-/// The answer as the audit log shows it, never with its body.
+/// The response as the audit log shows it, never with its body.
 fn summary_of(resolution: &Resolution) -> Value {
     match resolution {
-        Resolution::Done(answer) => {
-            json!({ "status": answer.status, "body_bytes": answer.body.len() })
+        Resolution::Done(response) => {
+            json!({ "status": response.status, "body_bytes": response.body.len() })
         }
         Resolution::DoneNotKept { .. } => json!({ "kept": false }),
         Resolution::NeverHappened | Resolution::Forgotten => Value::Null,
@@ -53,7 +53,7 @@ fn summary_of(resolution: &Resolution) -> Value {
 #[derive(Clone, Debug)]
 pub(crate) enum Found {
     /// The request was executed.
-    Completed { status: u16, answer: Option<Answer> },
+    Completed { status: u16, response: Option<StoredResponse> },
     /// The reservation with this fence may be removed, if the evidence holds.
     Free(Evidence, Option<Fence>),
 }
@@ -62,10 +62,10 @@ impl Found {
     /// What an operator has decided about `record`.
     pub(crate) fn by_operator(resolution: Resolution, record: &Record) -> Self {
         match resolution {
-            Resolution::Done(answer) => {
-                Self::Completed { status: answer.status, answer: Some(answer) }
+            Resolution::Done(response) => {
+                Self::Completed { status: response.status, response: Some(response) }
             }
-            Resolution::DoneNotKept { status } => Self::Completed { status, answer: None },
+            Resolution::DoneNotKept { status } => Self::Completed { status, response: None },
             Resolution::NeverHappened => Self::Free(Evidence::Operator, fence_of(record)),
             Resolution::Forgotten => Self::Free(Evidence::OperatorForgets, fence_of(record)),
         }
@@ -294,12 +294,12 @@ async fn check(
         }
     };
     match found.clone() {
-        Found::Completed { status, mut answer } => {
-            if let (Some(answer), Some(label)) = (&mut answer, &label) {
-                label.add_to(answer);
+        Found::Completed { status, mut response } => {
+            if let (Some(response), Some(label)) = (&mut response, &label) {
+                label.add_to(response);
             }
             let retention = retention_of(handle, record, label.as_ref());
-            Ok(CheckedResolve::completed(fence_of(record), status, answer, retention))
+            Ok(CheckedResolve::completed(fence_of(record), status, response, retention))
         }
         Found::Free(evidence, fence) => {
             let operation = operation_of(handle, record, resolver).unwrap_or_default();

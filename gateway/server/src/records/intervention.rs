@@ -105,9 +105,9 @@ pub(crate) async fn removal(
     })
 }
 
-/// Whether an erasure of this record needs a note, because an answer may still come: from its owner, or
+/// Whether an erasure of this record needs a note, because a response may still come: from its owner, or
 /// from a background probe.
-pub(crate) fn may_get_answer(record: &Record, now: Timestamp) -> bool {
+pub(crate) fn may_get_response(record: &Record, now: Timestamp) -> bool {
     matches!(record.state, State::Unknown { .. } | State::Dispatched { .. })
         || (!has_ending(record) && is_recent(record, now))
 }
@@ -142,7 +142,7 @@ pub(crate) async fn erase_if_noted(
     }
     let Some(record) = store.peek(identity).await? else { return Ok(()) };
     let status = match &record.state {
-        State::Completed { answer, .. } => answer.status,
+        State::Completed { response, .. } => response.status,
         // It stays unknown, so no status is stored.
         State::Unknown { .. } => 200,
         State::Claimed { .. }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use http::{HeaderValue, Method};
 use oncegate_core::evidence::SentKey;
 use oncegate_core::request_kind::kind_of;
-use oncegate_core::{Answer, Framer, Identity, Key, Record, State};
+use oncegate_core::{Framer, Identity, Key, Record, State, StoredResponse};
 use oncegate_policy::matching::{RouteMatch, Segment};
 use oncegate_store::Error;
 use percent_encoding::{CONTROLS, utf8_percent_encode};
@@ -20,8 +20,8 @@ use super::metered::MeteredStore;
 use super::overload::ScopeDigest;
 use super::provenance::Provenance;
 
-/// The name of the line in a stored answer. No header has a colon.
-const ANSWER_LINE: &str = "label:";
+/// The name of the line in a stored response. No header has a colon.
+const RESPONSE_LINE: &str = "label:";
 const VERSION: u8 = 1;
 /// The flag of a label that has a serial.
 const HAS_SERIAL: u8 = 2;
@@ -89,8 +89,8 @@ pub(crate) async fn of(
     identity: &Identity,
     record: &Record,
 ) -> Result<Option<Label>, Error> {
-    if let State::Completed { answer, .. } = &record.state {
-        return Ok(Label::of_answer(answer));
+    if let State::Completed { response, .. } = &record.state {
+        return Ok(Label::of_response(response));
     }
     let stored = store.label(identity, record.claim.owner).await?;
     Ok(stored.and_then(|stored| Label::parse(&stored.digests, &stored.secret)))
@@ -146,8 +146,8 @@ pub(crate) fn sent_key(label: Option<&Label>) -> SentKey {
 
 impl Label {
     /// The label of a completed record.
-    pub(crate) fn of_answer(answer: &Answer) -> Option<Self> {
-        let (_, digests) = answer.headers.iter().rfind(|(name, _)| name == ANSWER_LINE)?;
+    pub(crate) fn of_response(response: &StoredResponse) -> Option<Self> {
+        let (_, digests) = response.headers.iter().rfind(|(name, _)| name == RESPONSE_LINE)?;
         Self::parse(digests, &[])
     }
 
@@ -188,9 +188,9 @@ impl Label {
         oncegate_store::Label { digests: self.digests(), secret }
     }
 
-    /// Adds the digests to the answer of a completed record.
-    pub(crate) fn add_to(&self, answer: &mut Answer) {
-        answer.headers.push((ANSWER_LINE.to_owned(), self.digests()));
+    /// Adds the digests to the response of a completed record.
+    pub(crate) fn add_to(&self, response: &mut StoredResponse) {
+        response.headers.push((RESPONSE_LINE.to_owned(), self.digests()));
     }
 
     /// Ignores further bytes, so that a later release can add fields.

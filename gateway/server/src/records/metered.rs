@@ -55,10 +55,10 @@ macro_rules! commands {
             $(signature!($name => commands,);)*
         }
     };
-    ($name:ident($($argument:ident: $type:ty),*) -> $answer:ty) => {
+    ($name:ident($($argument:ident: $type:ty),*) -> $response:ty) => {
         #[doc = concat!("See [`Store::", stringify!($name), "`].")]
         #[allow(clippy::needless_lifetimes, reason = "the signatures of other methods need it")]
-        pub(crate) async fn $name<'a>(&'a self, $($argument: $type),*) -> Result<$answer, Error> {
+        pub(crate) async fn $name<'a>(&'a self, $($argument: $type),*) -> Result<$response, Error> {
             self.timed(Command::$name, self.inner.$name($($argument),*)).await
         }
     };

@@ -28,15 +28,15 @@ pub(crate) use self::readers::{Room, content_bytes};
 use self::scopes::Scopes;
 pub(crate) use self::scopes::{ScopeDigest, scope_digest};
 
-/// An answer of up to this size never waits for memory. `overload.max_running` bounds these.
+/// A response of up to this size never waits for memory. `overload.max_running` bounds these.
 const SMALL_BYTES: usize = 16 << 10;
-/// How long a larger answer waits for memory. Servers commonly close a connection from which nothing was read
+/// How long a larger response waits for memory. Servers commonly close a connection from which nothing was read
 /// for a minute.
 const ROOM_TIMEOUT: Duration = Duration::from_secs(30);
-/// The most bytes of answers that are being written to the store at a time. Encoding, sealing and sending copy
+/// The most bytes of responses that are being written to the store at a time. Encoding, sealing and sending copy
 /// each about six times. The limit also keeps a slow store from timing out on all of them together.
 const WRITING_BYTES: usize = 4 << 20;
-/// How many operations at a time may overtake answers that wait for memory. Each may add its own answer to those.
+/// How many operations at a time may overtake responses that wait for memory. Each may add its own response to those.
 const OVERTAKING_MAX: usize = 16;
 
 /// The permit to execute one operation.
@@ -46,7 +46,7 @@ pub(crate) struct ExecutionSlot {
     _overtaking: Option<OwnedSemaphorePermit>,
 }
 
-/// The permit to hand one large answer to the store.
+/// The permit to hand one large response to the store.
 pub(crate) type WritingTurn = OwnedSemaphorePermit;
 
 #[derive(Debug)]
@@ -56,16 +56,16 @@ pub(crate) struct Overload {
     waiting: Semaphore,
     max_wait: Duration,
     bodies: Arc<Budget>,
-    answers: Arc<Budget>,
+    responses: Arc<Budget>,
     /// Whether `overload.memory` is set.
     has_one_budget: bool,
     writing: Arc<Semaphore>,
     /// Memory for parsing request bodies, to compute keys and fingerprints.
     pub(crate) request_readers: Readers,
-    /// Memory for parsing answers and for protocol plugins, which must not wait behind new requests.
-    pub(crate) answer_readers: Readers,
-    /// Memory for the content of compressed answers, which is held while it waits for `answer_readers`.
-    pub(crate) answer_contents: Readers,
+    /// Memory for parsing responses and for protocol plugins, which must not wait behind new requests.
+    pub(crate) response_readers: Readers,
+    /// Memory for the content of compressed responses, which is held while it waits for `response_readers`.
+    pub(crate) response_contents: Readers,
     /// What a recording may keep until it ends.
     pub(crate) recording_bytes: usize,
     pub(crate) scopes: Scopes,
@@ -73,28 +73,28 @@ pub(crate) struct Overload {
 
 impl Overload {
     pub(crate) fn new(settings: &process::Overload) -> Self {
-        let answers = Budget::new(settings.answer_memory);
+        let responses = Budget::new(settings.answer_memory);
         let share = settings.answer_memory / 8;
-        let readers = || Readers::new(settings.memory.map(|_| Arc::clone(&answers)), share);
+        let readers = || Readers::new(settings.memory.map(|_| Arc::clone(&responses)), share);
         Self {
             request_readers: readers(),
-            answer_readers: readers(),
-            answer_contents: readers(),
+            response_readers: readers(),
+            response_contents: readers(),
             recording_bytes: share,
             overtaking: Arc::new(Semaphore::new(OVERTAKING_MAX)),
             running: Arc::new(Semaphore::new(settings.max_running)),
             waiting: Semaphore::new(settings.max_waiting),
             max_wait: settings.max_wait,
             bodies: Budget::new(settings.body_memory),
-            answers,
+            responses,
             has_one_budget: settings.memory.is_some(),
             writing: Arc::new(Semaphore::new(WRITING_BYTES)),
             scopes: Scopes::new(settings),
         }
     }
 
-    /// Waits for a slot, behind the answers that wait for memory. `None` if the queue is full or the wait
-    /// times out. Also `None` while answers exceed their budget, because the answer of an execution cannot be refused.
+    /// Waits for a slot, behind the responses that wait for memory. `None` if the queue is full or the wait
+    /// times out. Also `None` while answers exceed their budget, because the response of an execution cannot be refused.
     pub(crate) async fn acquire_slot(&self) -> Option<ExecutionSlot> {
         if let Some(slot) = self.slot_at_once() {
             return Some(slot);
@@ -104,7 +104,7 @@ impl Overload {
         }
         let _place = self.waiting.try_acquire().ok()?;
         let waiting = async {
-            self.answers.after_waiters().await;
+            self.responses.after_waiters().await;
             Arc::clone(&self.running).acquire_owned().await
         };
         match Box::pin(timeout(self.max_wait, waiting)).await {
@@ -114,11 +114,11 @@ impl Overload {
     }
 
     fn slot_at_once(&self) -> Option<ExecutionSlot> {
-        let overtaking = match self.answers.has_waiter() || self.is_exceeded() {
+        let overtaking = match self.responses.has_waiter() || self.is_exceeded() {
             false => None,
-            // No answer is being parsed, so slow clients or a slow store hold the memory. They may hold it for
-            // so long that a new answer could not be stored.
-            true if !self.answer_readers.is_busy() => return None,
+            // No response is being parsed, so slow clients or a slow store hold the memory. They may hold it for
+            // so long that a new response could not be stored.
+            true if !self.response_readers.is_busy() => return None,
             true => Some(Arc::clone(&self.overtaking).try_acquire_owned().ok()?),
         };
         let running = Arc::clone(&self.running).try_acquire_owned().ok()?;
@@ -126,14 +126,16 @@ impl Overload {
     }
 
     fn is_exceeded(&self) -> bool {
-        let excess = self.answers.excess();
+        let excess = self.responses.excess();
         excess > 0 && excess > self.parsing_bytes()
     }
 
     /// The bytes of the budget that are in use for parsing. They are soon free again, so they delay large
     /// answers, but cause no request to be refused.
     fn parsing_bytes(&self) -> usize {
-        self.request_readers.taken() + self.answer_readers.taken() + self.answer_contents.taken()
+        self.request_readers.taken()
+            + self.response_readers.taken()
+            + self.response_contents.taken()
     }
 
     /// A buffer for a request body. `declared` is its `Content-Length`.
@@ -149,7 +151,7 @@ impl Overload {
     }
 
     /// Charges a replayed body to the budget, or returns `None` if it does not fit. If the budget is
-    /// unused, any size fits: otherwise a stored answer above the limit could never be replayed.
+    /// unused, any size fits: otherwise a stored response above the limit could never be replayed.
     pub(crate) fn replay(&self, body: Vec<u8>) -> Option<Bytes> {
         let mut charge = self.charge();
         let fits = charge.try_set(body.capacity())
@@ -157,24 +159,24 @@ impl Overload {
         fits.then(|| Bytes::from_owner(CountedBody { body, _charge: charge }))
     }
 
-    /// Charges the answer of an execution to the budget, even beyond the limit.
+    /// Charges the response of an execution to the budget, even beyond the limit.
     pub(crate) fn fresh(&self, body: Bytes) -> Bytes {
         let mut charge = self.charge();
         charge.set(body.len());
         Bytes::from_owner(CountedBody { body, _charge: charge })
     }
 
-    /// An empty charge in the budget for answers.
+    /// An empty charge in the budget for responses.
     pub(crate) fn charge(&self) -> Charge {
-        self.answers.charge()
+        self.responses.charge()
     }
 
-    /// How much of an upstream's answer may be read without [`Overload::room_for`].
+    /// How much of an upstream's response may be read without [`Overload::room_for`].
     pub(crate) fn unasked_bytes(&self) -> usize {
         if self.has_one_budget { SMALL_BYTES } else { usize::MAX }
     }
 
-    /// The memory to read an answer of this size, and to keep a copy until it is stored. The last quarter
+    /// The memory to read a response of this size, and to keep a copy until it is stored. The last quarter
     /// of the budget is left to [`Overload::room_for`], so those who wait there cannot starve.
     pub(crate) fn room_at_once(&self, bytes: usize) -> Option<Charge> {
         let mut charge = self.charge();
@@ -183,7 +185,7 @@ impl Overload {
 
     /// Waits for the memory that `room_at_once` describes. `None` after [`ROOM_TIMEOUT`].
     pub(crate) async fn room_for(&self, bytes: usize) -> Option<Charge> {
-        timeout(ROOM_TIMEOUT, self.answers.wait_for(2 * bytes)).await.ok()
+        timeout(ROOM_TIMEOUT, self.responses.wait_for(2 * bytes)).await.ok()
     }
 
     /// The longest time in [`Overload::room_for`].
@@ -191,12 +193,12 @@ impl Overload {
         if self.has_one_budget { ROOM_TIMEOUT } else { Duration::ZERO }
     }
 
-    /// An empty charge for the copy of an answer in shadow mode, or for a recording. Only `overload.memory` bounds those.
+    /// An empty charge for the copy of a response in shadow mode, or for a recording. Only `overload.memory` bounds those.
     pub(crate) fn optional_charge(&self) -> Option<Charge> {
         self.has_one_budget.then(|| self.charge())
     }
 
-    /// Charges a copy of an answer that exists already, even beyond the limit.
+    /// Charges a copy of a response that exists already, even beyond the limit.
     pub(crate) fn copy_of(&self, bytes: usize) -> Option<Charge> {
         (bytes > self.unasked_bytes()).then(|| {
             let mut charge = self.charge();
@@ -205,13 +207,13 @@ impl Overload {
         })
     }
 
-    /// Waits until an answer of this size may be handed to the store. Hold the result during that call.
+    /// Waits until a response of this size may be handed to the store. Hold the result during that call.
     pub(crate) async fn writing(&self, bytes: usize) -> Option<WritingTurn> {
         Arc::clone(&self.writing).acquire_many_owned(bytes.min(WRITING_BYTES) as u32).await.ok()
     }
 }
 
-/// An unsent answer. Dropping it refunds the budget.
+/// An unsent response. Dropping it refunds the budget.
 struct CountedBody<B> {
     body: B,
     _charge: Charge,
@@ -326,7 +328,7 @@ pub(crate) mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_answer_waits_for_room_and_no_operation_starts_meanwhile() {
+    async fn a_response_waits_for_room_and_no_operation_starts_meanwhile() {
         let overload = overload(1, 1, 1);
         let first = overload.room_for(45).await.expect("room");
         let mut second = Box::pin(overload.room_for(10));
@@ -346,7 +348,7 @@ pub(crate) mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_answer_of_any_size_gets_room_beside_streams_but_only_one_at_a_time() {
+    async fn a_response_of_any_size_gets_room_beside_streams_but_only_one_at_a_time() {
         let overload = overload(1, 0, 1);
         let mut stream = overload.charge();
         assert!(stream.try_set_with_reserve(75) && !overload.charge().try_set_with_reserve(1));
@@ -357,7 +359,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn an_answer_above_the_limit_is_replayed_when_no_other_is_on_its_way() {
+    fn a_response_above_the_limit_is_replayed_when_no_other_is_on_its_way() {
         let overload = overload(1, 0, 1);
         let other = overload.replay(vec![1]).expect("room");
         assert!(overload.replay(vec![2; 101]).is_none());
@@ -386,12 +388,12 @@ pub(crate) mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_few_operations_and_small_replays_overtake_answers_that_are_parsed() {
+    async fn a_few_operations_and_small_replays_overtake_responses_that_are_parsed() {
         let overload = Overload::new(&process::Overload { memory: Some(101), ..limits(99, 1, 1) });
         let _first = overload.room_for(45).await.expect("room");
         let mut second = Box::pin(overload.room_for(10));
         assert!(futures::poll!(&mut second).is_pending());
-        let parsing = overload.answer_readers.take(12).await;
+        let parsing = overload.response_readers.take(12).await;
         assert!(overload.replay(vec![1; 10]).is_some() && overload.replay(vec![1; 11]).is_none());
         let mut slots = Vec::new();
         while let Some(slot) = overload.acquire_slot().await {

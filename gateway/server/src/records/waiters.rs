@@ -1,4 +1,4 @@
-//! Requests that wait for the first attempt's answer, instead of getting "in progress".
+//! Requests that wait for the first attempt's response, instead of getting "in progress".
 //!
 //! The first attempt wakes them when its outcome is stored, so nobody polls. Beyond the limits per key
 //! and per gateway, a request gets "in progress". An attempt in another gateway is reported by

@@ -160,8 +160,8 @@ impl Authenticator {
             CallerCheck::ApiKey(keys) => (keys.principal(&parts.headers)?, Value::Null),
             CallerCheck::ClientCertificate => (subject(parts)?, Value::Null),
             CallerCheck::Forward(rule) => {
-                let answer = forward::call(rule, parts, client.map(Arc::as_ref)).await;
-                let found = answer.and_then(|answer| forward::read(rule, &answer));
+                let response = forward::call(rule, parts, client.map(Arc::as_ref)).await;
+                let found = response.and_then(|response| forward::read(rule, &response));
                 self.note_result(rule, parts, found.as_ref().err());
                 found?
             }

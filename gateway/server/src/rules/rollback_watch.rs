@@ -197,7 +197,7 @@ fn scope(guard: Option<&Guard>, request: &Request) -> Option<Vec<Vec<u8>>> {
 
 /// Tries a failed request on `generation`. If it succeeds, returns its route's number of clients.
 async fn would_serve(generation: &Generation, failed: &FailedCall) -> Option<u32> {
-    let FailedCall { request, answer } = failed;
+    let FailedCall { request, response } = failed;
     let MatchedRoute { route, params } = find(generation, request)?;
     // An unguarded route counts no clients, so assume many.
     let Some(guard) = route.guard_for(&request.method) else { return Some(u32::MAX) };
@@ -208,11 +208,11 @@ async fn would_serve(generation: &Generation, failed: &FailedCall) -> Option<u32
     {
         return None;
     }
-    if let Some(answer) = answer {
+    if let Some(response) = response {
         let plugin = guard.settle.plugin.as_ref().and_then(|name| generation.plugin(name));
         // Without a plugin the status decides.
         let Some(plugin) = plugin else { return Some(clients) };
-        return plugin.try_settle(request, answer).await.is_ok().then_some(clients);
+        return plugin.try_settle(request, response).await.is_ok().then_some(clients);
     }
     let request = request.with_route(route.operation.as_str());
     let request = Arc::new(Request { path_params: params, ..request });

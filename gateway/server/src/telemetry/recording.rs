@@ -15,7 +15,7 @@ use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use http::response::Parts;
 use oncegate_core::Key;
-use oncegate_plugin_host::{Answer, Request};
+use oncegate_plugin_host::{Request, Response};
 use oncegate_policy::routes::Route;
 use tokio::sync::mpsc;
 
@@ -65,15 +65,15 @@ pub(crate) struct Capture {
     /// A copy, so that it does not keep the parsed body of the original in memory.
     request: Request,
     key: OnceLock<Key>,
-    answer: OnceLock<Answer>,
-    probe: OnceLock<Answer>,
+    response: OnceLock<Response>,
+    probe: OnceLock<Response>,
 }
 
 impl Capture {
     /// The size of its bodies.
     fn bytes(&self) -> usize {
-        let answer = self.answer.get().and_then(|answer| answer.body.as_ref());
-        self.request.body.len() + answer.map_or(0, Bytes::len)
+        let response = self.response.get().and_then(|response| response.body.as_ref());
+        self.request.body.len() + response.map_or(0, Bytes::len)
     }
 }
 
@@ -88,9 +88,9 @@ impl PendingCapture {
         let _ = self.capture.key.set(key.clone());
     }
 
-    /// `body` is `None` if the answer's body is not kept.
-    pub(crate) fn set_answer(&self, head: &Parts, body: Option<&Bytes>) {
-        let _ = self.capture.answer.set(answer_of(head, body));
+    /// `body` is `None` if the response's body is not kept.
+    pub(crate) fn set_response(&self, head: &Parts, body: Option<&Bytes>) {
+        let _ = self.capture.response.set(response_of(head, body));
     }
 
     pub(crate) fn probe_capture(&self) -> ProbeCapture {
@@ -110,22 +110,22 @@ impl Drop for PendingCapture {
     }
 }
 
-/// Adds a probe's answer to a capture, if that still exists.
+/// Adds a probe's response to a capture, if that still exists.
 #[derive(Clone, Default)]
 pub(crate) struct ProbeCapture(Weak<Capture>);
 
 impl ProbeCapture {
-    pub(crate) fn set_answer(&self, head: &Parts, body: Option<&Bytes>) {
+    pub(crate) fn set_response(&self, head: &Parts, body: Option<&Bytes>) {
         if let Some(capture) = self.0.upgrade() {
-            let _ = capture.probe.set(answer_of(head, body));
+            let _ = capture.probe.set(response_of(head, body));
         }
     }
 }
 
-fn answer_of(head: &Parts, body: Option<&Bytes>) -> Answer {
+fn response_of(head: &Parts, body: Option<&Bytes>) -> Response {
     let status = head.status.as_u16();
     let headers = head.headers.clone();
-    Answer { status, headers, body: body.cloned(), ..Answer::default() }
+    Response { status, headers, body: body.cloned(), ..Response::default() }
 }
 
 impl Recordings {
@@ -171,7 +171,7 @@ impl Recordings {
             route: Arc::clone(route),
             request: request.with_route(&request.route),
             key: OnceLock::new(),
-            answer: OnceLock::new(),
+            response: OnceLock::new(),
             probe: OnceLock::new(),
         };
         Some(Box::new(PendingCapture {

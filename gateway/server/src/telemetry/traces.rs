@@ -108,7 +108,7 @@ impl Trace {
         self.own.is_sampled().then(|| self.own.trace_id().to_bytes())
     }
 
-    /// The `traceparent` to store with the answer.
+    /// The `traceparent` to store with the response.
     pub(crate) fn origin(&self) -> Option<String> {
         let trace = self.own.trace_id();
         let span = self.own.span_id();
@@ -181,7 +181,7 @@ pub(crate) struct UpstreamSpan(Span);
 impl UpstreamSpan {
     pub(crate) fn end<B, E>(call: Option<Self>, answered: &Result<Response<B>, E>) {
         if let Some(Self(mut span)) = call {
-            let status = answered.as_ref().ok().map(|answer| answer.status().as_u16());
+            let status = answered.as_ref().ok().map(|response| response.status().as_u16());
             set_status_attributes(&mut span, status, 400);
         }
     }
@@ -221,7 +221,7 @@ impl HttpClient for OnRuntime {
         let dropped = self.dropped.clone();
         Box::pin(async move {
             let answered = sent.await?;
-            if !answered.as_ref().is_ok_and(|answer| answer.status().is_success()) {
+            if !answered.as_ref().is_ok_and(|response| response.status().is_success()) {
                 dropped.inc();
             }
             answered

@@ -15,8 +15,8 @@ fn without_secret(n: u8) -> Label {
 }
 
 /// Ends an execution with an unknown outcome.
-fn lost(claim: Claim, answer: Option<Answer>) -> Finish {
-    ending(claim, Ending::Unknown { reason: UnknownReason::AmbiguousStatus, answer })
+fn lost(claim: Claim, response: Option<StoredResponse>) -> Finish {
+    ending(claim, Ending::Unknown { reason: UnknownReason::AmbiguousStatus, response })
 }
 
 impl Unwrapped<'_> {
@@ -95,14 +95,14 @@ pub async fn s24_a_known_outcome_removes_the_secret(subject: &dyn Subject) {
     let store = unwrapped(subject);
     let tombstone = Ending::Tombstone { status: 200, reason: TombstoneReason::TooLarge };
     let endings =
-        [(Ending::Completed(answer(1).into()), None), (tombstone, Some(without_secret(1)))];
+        [(Ending::Completed(response(1).into()), None), (tombstone, Some(without_secret(1)))];
     for (n, (end, left)) in (1..).zip(endings) {
         let claim = store.labelled(&id(n), reserve(1)).await;
         store.finish(&id(n), ending(claim, end)).await;
         assert_eq!(store.label(&id(n), 1).await, left, "ending {n}");
     }
     let resolutions = [
-        (Resolution::Done(answer(1)), None),
+        (Resolution::Done(response(1)), None),
         (Resolution::DoneNotKept { status: 200 }, Some(without_secret(1))),
         (Resolution::NeverHappened, None),
     ];
@@ -147,7 +147,7 @@ pub async fn s26_an_erased_operation_stays_done(subject: &dyn Subject) {
     let claim = store.labelled(&id, with_refusal(1)).await;
     assert!(!store.erase(&id, claim.fence).await, "it is running");
     assert_eq!(store.label(&id, 1).await, Some(label(1)));
-    let completed = Finish { refuse_for: REFUSE_FOR, ..done(claim, answer(1)) };
+    let completed = Finish { refuse_for: REFUSE_FOR, ..done(claim, response(1)) };
     store.finish(&id, completed.clone()).await;
     let before = store.peek(&id).await.expect("a record");
     let State::Completed { at, .. } = before.state else { panic!("{before:?}") };
@@ -167,18 +167,18 @@ pub async fn s26_an_erased_operation_stays_done(subject: &dyn Subject) {
     assert!(matches!(store.reserve(&id, reserve(2)).await, ReserveVerdict::Expired { .. }));
 }
 
-/// S26, for unknown outcomes: with an answer, without one, and abandoned.
+/// S26, for unknown outcomes: with a response, without one, and abandoned.
 pub async fn s26_an_erased_unknown_outcome_stays_unknown(subject: &dyn Subject) {
     let store = unwrapped(subject);
-    for (n, end) in (1..).zip([Some(Some(answer(1))), Some(None), None]) {
+    for (n, end) in (1..).zip([Some(Some(response(1))), Some(None), None]) {
         let claim = store.labelled(&id(n), reserve(1)).await;
-        if let Some(answer) = end {
-            store.finish(&id(n), lost(claim, answer)).await;
+        if let Some(response) = end {
+            store.finish(&id(n), lost(claim, response)).await;
         }
         subject.pass(LEASE);
         let mut expected = store.peek(&id(n)).await.expect("a record");
-        if let State::Unknown { answer, .. } = &mut expected.state {
-            *answer = None;
+        if let State::Unknown { response, .. } = &mut expected.state {
+            *response = None;
         }
         assert!(store.erase(&id(n), claim.fence).await, "{n}");
         assert!(!store.erase(&id(n), claim.fence).await, "{n}");

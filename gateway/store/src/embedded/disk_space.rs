@@ -109,7 +109,7 @@ impl SpaceMonitor {
         &self.path
     }
 
-    /// Counts bytes of answers that were written.
+    /// Counts bytes of responses that were written.
     pub(super) fn record_write(&mut self, bytes: u64) {
         self.uncounted += bytes;
         if self.uncounted > UNCOUNTED_BYTES_MAX {

@@ -26,7 +26,7 @@ use crate::{Certainty, Error, ErrorKind, LedgerPage, RawRecord, label, ledger};
 
 /// How many calls share a sync at most.
 const BATCH_MAX: usize = 512;
-/// The most bytes of answers that a batch writes, and the most that it reads.
+/// The most bytes of responses that a batch writes, and the most that it reads.
 const BATCH_BYTES_MAX: usize = 8 << 20;
 /// How many records one slice of the sweep checks.
 const SWEEP_MAX: usize = 512;
@@ -167,7 +167,7 @@ impl Writer {
         while let Some(message) = next {
             match message {
                 Message::Job(job) => {
-                    bytes += answer_len(&job.event);
+                    bytes += response_len(&job.event);
                     jobs.push(job);
                 }
                 Message::Edit(edit, reply) => {
@@ -576,16 +576,16 @@ fn batch_error(kind: ErrorKind) -> Error {
     Error::new(kind, Certainty::MaybeApplied, message)
 }
 
-/// The size of the answer's body in an event.
-fn answer_len(event: &Event) -> usize {
-    let answer = match event {
+/// The size of the response's body in an event.
+fn response_len(event: &Event) -> usize {
+    let response = match event {
         Event::Finish(event) => match &event.ending {
-            Ending::Completed(answer) => Some(&**answer),
-            Ending::Unknown { answer, .. } => answer.as_ref(),
+            Ending::Completed(response) => Some(&**response),
+            Ending::Unknown { response, .. } => response.as_ref(),
             Ending::Tombstone { .. } => None,
         },
         Event::Resolve(event) => match &event.resolution {
-            Resolution::Done(answer) => Some(answer),
+            Resolution::Done(response) => Some(response),
             Resolution::DoneNotKept { .. } | Resolution::NeverHappened | Resolution::Forgotten => {
                 None
             }
@@ -596,7 +596,7 @@ fn answer_len(event: &Event) -> usize {
         | Event::Reassert(_)
         | Event::Release(_) => None,
     };
-    answer.map_or(0, |answer| answer.body.len())
+    response.map_or(0, |response| response.body.len())
 }
 
 #[cfg(test)]
@@ -604,8 +604,8 @@ mod tests {
     use std::sync::mpsc::{SyncSender, sync_channel};
 
     use oncegate_core::{
-        Answer, Claim, Fence, Fingerprint, OnUnknown, OwnerToken, Phases, Record, Reserve,
-        ReserveVerdict, State,
+        Claim, Fence, Fingerprint, OnUnknown, OwnerToken, Phases, Record, Reserve, ReserveVerdict,
+        State, StoredResponse,
     };
 
     use super::*;
@@ -641,19 +641,19 @@ mod tests {
     }
 
     fn completed(body: Vec<u8>, expires_at: Timestamp) -> Record {
-        let answer = Answer { status: 200, headers: Vec::new(), body };
+        let response = StoredResponse { status: 200, headers: Vec::new(), body };
         Record {
             fingerprint: fingerprint(),
             claim: Claim { owner: OwnerToken([1; 16]), fence: Fence(NOW.0) },
             reserved_at: NOW,
             expires_at,
             refuse_for: Duration::ZERO,
-            state: State::Completed { at: NOW, answer },
+            state: State::Completed { at: NOW, response },
         }
     }
 
     fn reserve(id: Identity) -> (Job, oneshot::Receiver<Result<Verdict, Error>>) {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         let event = Event::Reserve(Reserve {
             owner: OwnerToken([2; 16]),
             fingerprint: fingerprint(),
@@ -663,11 +663,11 @@ mod tests {
             refuse_for: Duration::ZERO,
             on_unknown: OnUnknown::Hold,
         });
-        (Job { id, event, label: Vec::new(), reply }, answer)
+        (Job { id, event, label: Vec::new(), reply }, response)
     }
 
     #[test]
-    fn replays_of_large_answers_are_more_than_one_batch() {
+    fn replays_of_large_responses_are_more_than_one_batch() {
         let mut fixture = fixture(HOUR);
         let record = completed(vec![7; 3 << 20], NOW.after(HOUR));
         let ids: Vec<Identity> = (1..=7).map(|number| Identity([number; 32])).collect();
@@ -675,14 +675,14 @@ mod tests {
         ids.iter().for_each(|id| changes.put(id, record.expires_at, &record));
         changes.commit(NOW).expect("written");
 
-        let (jobs, mut answers): (Vec<_>, Vec<_>) = ids.into_iter().map(reserve).unzip();
+        let (jobs, mut responses): (Vec<_>, Vec<_>) = ids.into_iter().map(reserve).unzip();
         let mut jobs = jobs.into_iter();
         fixture.writer.serve_batch(&mut jobs);
         // The third record brings the batch above 8 MiB.
         assert_eq!(jobs.len(), 4);
         fixture.writer.serve(jobs.collect());
-        for answer in &mut answers {
-            let verdict = answer.try_recv().expect("answered").expect("a verdict");
+        for response in &mut responses {
+            let verdict = response.try_recv().expect("answered").expect("a verdict");
             assert!(
                 matches!(verdict, Verdict::Reserve(ReserveVerdict::Replay { .. })),
                 "{verdict:?}"
@@ -706,10 +706,10 @@ mod tests {
         let mut left = EXPIRED;
         let mut answered = 0;
         while left > 0 {
-            let (job, mut answer) = reserve(numbered(EXPIRED + answered));
+            let (job, mut response) = reserve(numbered(EXPIRED + answered));
             fixture.queue.send(Message::Job(job)).expect("room in the queue");
             fixture.writer.run_once(Instant::now()).expect("it goes on");
-            let verdict = answer.try_recv().expect("answered in this turn").expect("a verdict");
+            let verdict = response.try_recv().expect("answered in this turn").expect("a verdict");
             assert!(
                 matches!(verdict, Verdict::Reserve(ReserveVerdict::Proceed { .. })),
                 "{verdict:?}"

@@ -50,7 +50,7 @@ pub(super) struct Candidate {
     pub(super) lineage: Lineage,
 }
 
-/// The answers of all servers, in the order of the URL.
+/// The responses of all servers, in the order of the URL.
 pub(super) struct Survey {
     candidates: Vec<Candidate>,
     failures: Vec<String>,
@@ -113,13 +113,13 @@ impl Survey {
         own_writes: OwnWrites,
     ) -> Self {
         let servers = &database.connection.servers;
-        let answers = join_all(
+        let responses = join_all(
             servers.iter().map(|server| ask(&database, server, known.as_ref(), &own_writes)),
         )
         .await;
         let mut survey = Self { candidates: Vec::new(), failures: Vec::new() };
-        for (server, answer) in servers.iter().zip(answers) {
-            match answer {
+        for (server, response) in servers.iter().zip(responses) {
+            match response {
                 Ok(candidate) => survey.candidates.push(candidate),
                 Err(failure) => survey.failures.push(format!("{server}: {}", failure.message)),
             }

@@ -17,7 +17,7 @@ use crate::{Error, Extent, RawRecord, ScanFilter};
 
 /// How many names one statement returns.
 const NAMES_STEP: usize = 2000;
-/// How many records are read at a time. Each may have a large answer.
+/// How many records are read at a time. Each may have a large response.
 const READ_STEP: usize = 32;
 /// No request waits for these statements, and their rows may have to come from the disk.
 const STEP_TIMEOUT: Duration = Duration::from_secs(20);

@@ -21,7 +21,7 @@ const SWEEP_EVERY: Duration = Duration::from_secs(10);
 const STEP_ROWS: i64 = 1000;
 /// The first step after a long pause may have to pass many dead index entries.
 const STEP_TIMEOUT: Duration = Duration::from_secs(20);
-/// How many records become markers at a time. Each may have a large answer.
+/// How many records become markers at a time. Each may have a large response.
 const MARKERS_STEP: usize = 32;
 
 /// Deletes due rows. Returns how many were due, and the names of those that need a marker instead.

@@ -166,7 +166,7 @@ fn merged(waiting: &[Waiting], first: &ScriptCall, time: Option<u64>) -> Cmd {
     }
     command.arg(calls().map(|call| &call.args.head[..]).collect::<Vec<_>>().concat());
     for call in calls() {
-        command.arg(&call.args.answer);
+        command.arg(&call.args.response);
     }
     command.arg(&first.number).arg(time);
     command

@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_between_time_outs_keeps_it_closed() {
+    fn a_response_between_time_outs_keeps_it_closed() {
         let breaker = Breaker::default();
         let now = Instant::now();
         for _ in 0..10 * THRESHOLD {

@@ -23,7 +23,7 @@ pub(super) struct ScriptCall {
 impl ScriptCall {
     /// The size of the name and the arguments.
     pub(super) fn bytes(&self) -> usize {
-        self.name.len() + self.args.head.len() + self.args.answer.len()
+        self.name.len() + self.args.head.len() + self.args.response.len()
     }
 
     /// The command for this call alone.
@@ -35,7 +35,7 @@ impl ScriptCall {
         for suffix in [MARKER_SUFFIX, LABEL_SUFFIX] {
             command.write_arg_fmt(format_args!("{name}{suffix}"));
         }
-        command.arg(&args.head).arg(&args.answer).arg(number).arg(time);
+        command.arg(&args.head).arg(&args.response).arg(number).arg(time);
         command
     }
 }

@@ -142,9 +142,9 @@ pub(super) async fn query_once(
     let query = async {
         let read_counter = ReadCounter::default();
         let (mut connection, _driver) = connect(server, address, login, &read_counter).await?;
-        let answer = connection.send_packed_command(command).await;
-        let answer = answer.and_then(Value::extract_error);
-        answer.map_err(|error| format!("{address}: {}", chain(&classify(error).error)))
+        let response = connection.send_packed_command(command).await;
+        let response = response.and_then(Value::extract_error);
+        response.map_err(|error| format!("{address}: {}", chain(&classify(error).error)))
     };
     tokio::time::timeout(timeout, query)
         .await

@@ -235,8 +235,8 @@ impl Node {
             || self.breaker.is_healthy()
             || !command.is_read();
         snapshot.is_bulk = matches!(command, Command::Bulk(_));
-        let answer = deadline.limit(handle.send(command)).await;
-        self.handle_result(snapshot, deadline, answer)
+        let response = deadline.limit(handle.send(command)).await;
+        self.handle_result(snapshot, deadline, response)
     }
 
     /// Sends one command with `ASKING`, to a node that is importing its slot.
@@ -251,12 +251,12 @@ impl Node {
         // Use one pipeline: `ASKING` applies only to the next command on the connection.
         let mut both = Pipeline::with_capacity(2);
         both.cmd("ASKING").add_command(command.alone().into_owned());
-        let answer = async {
+        let response = async {
             // Skip the reply to `ASKING`, and take the next one.
-            let mut answers = handle.multiplexed().send_packed_commands(&both, 1, 1).await?;
-            Ok(answers.pop().unwrap_or(Value::Nil))
+            let mut responses = handle.multiplexed().send_packed_commands(&both, 1, 1).await?;
+            Ok(responses.pop().unwrap_or(Value::Nil))
         };
-        self.handle_result(snapshot, deadline, deadline.limit(answer).await)
+        self.handle_result(snapshot, deadline, deadline.limit(response).await)
     }
 
     /// Loads a script after `NOSCRIPT`.
@@ -320,9 +320,9 @@ impl Node {
         &self,
         snapshot: SendSnapshot<'_>,
         deadline: Deadline,
-        answer: Result<RedisResult<Value>, Elapsed>,
+        response: Result<RedisResult<Value>, Elapsed>,
     ) -> Result<Value, CallFailure> {
-        let failed = match answer {
+        let failed = match response {
             Ok(Ok(Value::ServerError(error))) => {
                 self.breaker.record_success();
                 let error = RedisError::from(error);
@@ -471,8 +471,8 @@ pub(super) struct Deadline {
 }
 
 impl Deadline {
-    fn limit<F: Future>(self, answer: F) -> Timeout<F> {
-        timeout_at(self.at.into(), answer)
+    fn limit<F: Future>(self, response: F) -> Timeout<F> {
+        timeout_at(self.at.into(), response)
     }
 
     pub(super) fn left(self) -> Duration {
@@ -615,7 +615,7 @@ impl Supervisor {
         let preparing = self.prepare(&mut connection, &address, &awaited);
         let (checked, may_batch) = tokio::time::timeout(timeout, preparing)
             .await
-            .map_err(|_| no_answer(&address, timeout))??;
+            .map_err(|_| no_response(&address, timeout))??;
         for (open, runtime) in connections.iter_mut().zip(&runtimes).filter(|_| may_batch) {
             open.batcher = Some(Batcher::start(
                 runtime,
@@ -832,7 +832,7 @@ impl Supervisor {
                 Ok(Err(problem)) => return problem,
                 // The server is slow, but it still replies.
                 Err(_) if read_counter.count() != reads_before => {}
-                Err(_) => return no_answer(address, timeout),
+                Err(_) => return no_response(address, timeout),
             }
         }
     }
@@ -859,7 +859,7 @@ fn no_info(address: &Address, failed: &CallFailure) -> String {
     format!("cannot ask Redis at {address} for INFO: {}", chain(&failed.error))
 }
 
-fn no_answer(address: &Address, timeout: Duration) -> String {
+fn no_response(address: &Address, timeout: Duration) -> String {
     format!("Redis at {address} did not respond within {timeout:?}")
 }
 

@@ -113,7 +113,7 @@ impl FromReply for Reserve {
             (b'4', [now], Some(record)) => return settled(timestamp(now), decode(record)),
             (b'5', [], None) => ReserveVerdict::Unknown {
                 reason: oncegate_core::UnknownReason::LeaseOver,
-                answer: None,
+                response: None,
             },
             (b'6', [], None) => unreadable_reservation(),
             (b'7', [at, left], None) => {
@@ -130,20 +130,22 @@ impl FromReply for Reserve {
     }
 }
 
-/// The verdict for a finished or unknown record. The script checked only the header, so the answer
+/// The verdict for a finished or unknown record. The script checked only the header, so the response
 /// may still be unreadable.
 fn settled(now: Timestamp, stored: StoredRecord) -> Option<ReserveVerdict> {
     let StoredRecord::Readable(record) = stored else { return Some(unreadable_reservation()) };
     let expires_in = record.expires_at.since(now);
     match record.state {
-        State::Completed { at, answer } => {
+        State::Completed { at, response } => {
             let ran_for = at.since(record.reserved_at);
-            Some(ReserveVerdict::Replay { answer, at, ran_for, expires_in })
+            Some(ReserveVerdict::Replay { response, at, ran_for, expires_in })
         }
         State::Tombstone { status, reason, .. } => {
             Some(ReserveVerdict::NotKept { status, reason, expires_in })
         }
-        State::Unknown { reason, answer, .. } => Some(ReserveVerdict::Unknown { reason, answer }),
+        State::Unknown { reason, response, .. } => {
+            Some(ReserveVerdict::Unknown { reason, response })
+        }
         State::Claimed { .. } | State::Dispatched { .. } | State::Expired { .. } => None,
     }
 }
@@ -389,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_to_another_call_is_a_lost_answer() {
+    fn a_response_to_another_call_is_a_lost_response() {
         let reply = |number: u64| {
             let bytes = [number.to_be_bytes().as_slice(), b"1"].concat();
             [
@@ -414,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_that_no_script_gives_are_refused() {
+    fn responses_that_no_script_gives_are_refused() {
         let script_reply =
             |bytes: &[u8]| ScriptReply { bytes: [&[0; NUMBER_LEN], bytes].concat(), record: None };
         for wrong in [&b""[..], b"9", b"1", b"1\0\0\0\0\0\0\0", b"2\0\0\0\0\0\0\0\0"] {

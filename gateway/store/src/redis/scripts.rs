@@ -7,15 +7,15 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use oncegate_core::{
-    Answer, Claim, Dispatch, Ending, Fence, Finish, OnUnknown, Phases, Reassert, Release, Renew,
-    Reserve, Resolution, Resolve, StateName, time::micros,
+    Claim, Dispatch, Ending, Fence, Finish, OnUnknown, Phases, Reassert, Release, Renew, Reserve,
+    Resolution, Resolve, StateName, StoredResponse, time::micros,
 };
 use redis::Script;
 
 use crate::event::TypedEvent;
 use crate::label::{Erase, Label};
 use crate::record::{
-    answer_len_max, encode_answer, fingerprint_bytes, state_code, tombstone_code, unknown_code,
+    encode_response, fingerprint_bytes, response_len_max, state_code, tombstone_code, unknown_code,
 };
 
 /// About seventy years. Lua numbers are doubles, so times must stay well below 2^53.
@@ -158,18 +158,18 @@ pub(super) struct ScriptArgs {
     /// The packed values, in the order in which the script unpacks them.
     pub(super) head: Vec<u8>,
     /// The payload, usually an encoded response or a label. Empty if there is none; an encoded response is never empty.
-    pub(super) answer: Vec<u8>,
+    pub(super) response: Vec<u8>,
 }
 
 impl ScriptArgs {
     fn new() -> Self {
-        Self { head: Vec::with_capacity(96), answer: Vec::new() }
+        Self { head: Vec::with_capacity(96), response: Vec::new() }
     }
 
     /// For `erase.lua`.
     pub(super) fn erase(Erase { fence, status, digests }: Erase) -> Self {
-        let answer = Label { digests, secret: Vec::new() }.body();
-        Self { answer, ..Self::new().number(fence.0).bytes(&status.to_be_bytes()) }
+        let response = Label { digests, secret: Vec::new() }.body();
+        Self { response, ..Self::new().number(fence.0).bytes(&status.to_be_bytes()) }
     }
 
     /// For `swap.lua`.
@@ -179,7 +179,7 @@ impl ScriptArgs {
             .byte(u8::from(new.is_some()))
             .number(micros(ttl).clamp(1, SPAN_MICROS_MAX).div_ceil(1000))
             .number(expected.unwrap_or_default().len() as u64);
-        Self { answer: [expected, new].map(Option::unwrap_or_default).concat(), ..head }
+        Self { response: [expected, new].map(Option::unwrap_or_default).concat(), ..head }
     }
 
     fn bytes(mut self, bytes: &[u8]) -> Self {
@@ -207,10 +207,10 @@ impl ScriptArgs {
         self.byte(u8::from(fence.is_some())).number(fence.map_or(0, |fence| fence.0))
     }
 
-    fn answer(mut self, answer: Option<&Answer>) -> Self {
-        if let Some(answer) = answer {
-            self.answer.reserve_exact(answer_len_max(answer));
-            encode_answer(answer, &mut self.answer);
+    fn response(mut self, response: Option<&StoredResponse>) -> Self {
+        if let Some(response) = response {
+            self.response.reserve_exact(response_len_max(response));
+            encode_response(response, &mut self.response);
         }
         self
     }
@@ -281,13 +281,13 @@ impl ScriptedEvent for Finish {
     }
 
     fn pack(&self) -> ScriptArgs {
-        let (state, status, reason, answer) = match &self.ending {
-            Ending::Completed(answer) => (StateName::Completed, 0, 0, Some(&**answer)),
+        let (state, status, reason, response) = match &self.ending {
+            Ending::Completed(response) => (StateName::Completed, 0, 0, Some(&**response)),
             Ending::Tombstone { status, reason } => {
                 (StateName::Tombstone, *status, tombstone_code(*reason), None)
             }
-            Ending::Unknown { reason, answer } => {
-                (StateName::Unknown, 0, unknown_code(*reason), answer.as_ref())
+            Ending::Unknown { reason, response } => {
+                (StateName::Unknown, 0, unknown_code(*reason), response.as_ref())
             }
         };
         ScriptArgs::new()
@@ -298,7 +298,7 @@ impl ScriptedEvent for Finish {
             .byte(reason)
             .span(self.retention)
             .span(self.refuse_for)
-            .answer(answer)
+            .response(response)
     }
 }
 
@@ -318,9 +318,9 @@ impl ScriptedEvent for Resolve {
     }
 
     fn pack(&self) -> ScriptArgs {
-        let (outcome, status, answer) = match &self.resolution {
+        let (outcome, status, response) = match &self.resolution {
             Resolution::NeverHappened => (0, 0, None),
-            Resolution::Done(answer) => (1, 0, Some(answer)),
+            Resolution::Done(response) => (1, 0, Some(response)),
             Resolution::DoneNotKept { status } => (2, *status, None),
             Resolution::Forgotten => (3, 0, None),
         };
@@ -329,6 +329,6 @@ impl ScriptedEvent for Resolve {
             .byte(outcome)
             .bytes(&status.to_be_bytes())
             .span(self.retention)
-            .answer(answer)
+            .response(response)
     }
 }

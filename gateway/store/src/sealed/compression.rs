@@ -6,42 +6,42 @@
 //!
 //! ```text
 //! 0  2, the format
-//! 1  the length of the answer's bytes, in 4 bytes
+//! 1  the length of the response's bytes, in 4 bytes
 //! 5  those bytes, as an LZ4 block
 //! ```
 
-use oncegate_core::Answer;
+use oncegate_core::StoredResponse;
 
-use crate::record::{answer_len_max, decode_answer, encode_answer};
+use crate::record::{decode_response, encode_response, response_len_max};
 
 const FORMAT: u8 = 2;
-/// A smaller answer gains too little.
+/// A smaller response gains too little.
 pub(super) const COMPRESS_ABOVE: usize = 1 << 10;
 /// A larger uncompressed length is corruption. It is far above what any policy allows.
 const PLAIN_BYTES_MAX: usize = 1 << 30;
 /// One byte of an LZ4 block expands to at most this many bytes.
 const RATIO_MAX: usize = 255;
 
-/// The compressed form of an answer. `None` if the answer is small, or would not get smaller.
-pub(super) fn compress(answer: &Answer) -> Option<Answer> {
-    if answer.body.len() <= COMPRESS_ABOVE {
+/// The compressed form of a response. `None` if the response is small, or would not get smaller.
+pub(super) fn compress(response: &StoredResponse) -> Option<StoredResponse> {
+    if response.body.len() <= COMPRESS_ABOVE {
         return None;
     }
-    let mut plain = Vec::with_capacity(answer_len_max(answer));
-    encode_answer(answer, &mut plain);
+    let mut plain = Vec::with_capacity(response_len_max(response));
+    encode_response(response, &mut plain);
     let body = compressed_after(&[FORMAT], &plain)?;
-    Some(Answer { status: 0, headers: Vec::new(), body })
+    Some(StoredResponse { status: 0, headers: Vec::new(), body })
 }
 
 /// Whether this is the result of [`compress`].
-pub(super) fn is_compressed(answer: &Answer) -> bool {
-    answer.status == 0 && answer.body.first() == Some(&FORMAT)
+pub(super) fn is_compressed(response: &StoredResponse) -> bool {
+    response.status == 0 && response.body.first() == Some(&FORMAT)
 }
 
 /// The reverse of [`compress`]. `None` if the bytes are damaged.
-pub(super) fn decompress(answer: &Answer) -> Option<Answer> {
-    let plain = decompressed(answer.body.strip_prefix(&[FORMAT])?)?;
-    decode_answer(&plain).filter(|answer| answer.status != 0)
+pub(super) fn decompress(response: &StoredResponse) -> Option<StoredResponse> {
+    let plain = decompressed(response.body.strip_prefix(&[FORMAT])?)?;
+    decode_response(&plain).filter(|response| response.status != 0)
 }
 
 /// The length of `plain` in 4 bytes, followed by its LZ4 block. `None` if that is not smaller than `plain`.
@@ -70,30 +70,30 @@ mod tests {
 
     use super::*;
 
-    fn answer(body: Vec<u8>) -> Answer {
-        Answer { status: 201, headers: vec![("a".to_owned(), b"b".to_vec())], body }
+    fn response(body: Vec<u8>) -> StoredResponse {
+        StoredResponse { status: 201, headers: vec![("a".to_owned(), b"b".to_vec())], body }
     }
 
-    /// Stored answers must still open. Never change these bytes.
+    /// Stored responses must still open. Never change these bytes.
     #[test]
-    fn the_golden_answer_opens() {
+    fn the_golden_response_opens() {
         let golden = "02000007da bf0100c90101610162d00f78 0100 ffffffffffffffbd 60787878787878";
         let body = oncegate_core::unhex(&golden.replace(' ', "")).expect("hexadecimal");
-        let stored = Answer { status: 0, headers: Vec::new(), body };
-        assert_eq!(decompress(&stored), Some(answer(vec![b'x'; 2000])));
+        let stored = StoredResponse { status: 0, headers: Vec::new(), body };
+        assert_eq!(decompress(&stored), Some(response(vec![b'x'; 2000])));
     }
 
     #[test]
-    fn small_and_random_answers_stay_as_they_are() {
+    fn small_and_random_responses_stay_as_they_are() {
         let mut noise = vec![0; 4096];
         getrandom::fill(&mut noise).expect("random bytes");
-        assert_eq!(compress(&answer(noise)), None);
-        assert_eq!(compress(&answer(vec![b'x'; COMPRESS_ABOVE])), None);
+        assert_eq!(compress(&response(noise)), None);
+        assert_eq!(compress(&response(vec![b'x'; COMPRESS_ABOVE])), None);
     }
 
     #[test]
-    fn the_most_compressible_answer_opens() {
-        let plain = answer(vec![0; 8 << 20]);
+    fn the_most_compressible_response_opens() {
+        let plain = response(vec![0; 8 << 20]);
         assert_eq!(decompress(&compress(&plain).expect("smaller")), Some(plain));
     }
 
@@ -110,11 +110,11 @@ mod tests {
 
     proptest! {
         #[test]
-        fn fuzz_an_answer_round_trips_and_a_cut_one_does_not_open(
+        fn fuzz_a_response_round_trips_and_a_cut_one_does_not_open(
             part in proptest::collection::vec(any::<u8>(), 1..100),
             cut in any::<prop::sample::Index>(),
         ) {
-            let plain = answer(part.repeat(2000 / part.len()));
+            let plain = response(part.repeat(2000 / part.len()));
             let mut stored = compress(&plain).expect("smaller");
             prop_assert_eq!(decompress(&stored), Some(plain));
             stored.body.truncate(cut.index(stored.body.len()));

@@ -1,6 +1,6 @@
 //! Encrypts (*seals*) and decrypts (*opens*) a stored response. The encrypted form is called an *envelope*.
 //!
-//! In memory it is an [`Answer`] with status 0, which no upstream can send, no headers, and the
+//! In memory it is an [`StoredResponse`] with status 0, which no upstream can send, no headers, and the
 //! envelope as its body. Stores give it its own encoding (see [`crate::record`]), so a release
 //! without sealing treats it as unreadable.
 //!
@@ -10,20 +10,20 @@
 //! 2        the key's name
 //! …  1     0, or 1: compressed (LZ4 block, after its plain length in 4 bytes)
 //! …  24    nonce, random
-//! …        XChaCha20-Poly1305 of the answer's bytes, with its tag of 16 bytes
+//! …        XChaCha20-Poly1305 of the response's bytes, with its tag of 16 bytes
 //! ```
 //!
-//! The associated data is a fixed label, everything before the nonce, the kind of the answer, and
+//! The associated data is a fixed label, everything before the nonce, the kind of the response, and
 //! the record's identity. Random nonces of 192 bits do not repeat, so a key can seal any number of
 //! answers.
 
 use chacha20poly1305::aead::{Aead, Payload};
 use chacha20poly1305::{KeyInit, XChaCha20Poly1305, XNonce};
-use oncegate_core::{Answer, Identity};
+use oncegate_core::{Identity, StoredResponse};
 
 use super::compression::{compressed, decompressed};
 use super::keyring::{Keyring, SealingKey};
-use crate::record::{decode_answer, encode_answer};
+use crate::record::{decode_response, encode_response};
 use crate::{Certainty, Error, ErrorKind};
 
 const FORMAT: u8 = 1;
@@ -33,16 +33,16 @@ const NONCE_LEN: usize = 24;
 /// the store.
 pub(super) const CAUSES_MAX: usize = 64;
 
-/// The kind of a sealed answer. One kind never opens as the other.
+/// The kind of a sealed response. One kind never opens as the other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum AnswerKind {
-    /// An answer to replay.
+pub(super) enum ResponseKind {
+    /// A response to replay.
     Finished,
-    /// The answer of an execution with an unknown outcome.
+    /// The response of an execution with an unknown outcome.
     Ambiguous,
 }
 
-impl AnswerKind {
+impl ResponseKind {
     fn code(self) -> u8 {
         match self {
             Self::Finished => b'k',
@@ -52,12 +52,12 @@ impl AnswerKind {
 }
 
 /// Whether this is an envelope.
-pub(super) fn is_sealed(answer: &Answer) -> bool {
-    answer.status == 0
+pub(super) fn is_sealed(response: &StoredResponse) -> bool {
+    response.status == 0
 }
 
 /// The associated data that ties a response to its kind and its record. It cannot be opened with other values.
-fn binding(kind: AnswerKind, id: &Identity) -> Vec<u8> {
+fn binding(kind: ResponseKind, id: &Identity) -> Vec<u8> {
     [&[kind.code()][..], &id.0].concat()
 }
 
@@ -66,21 +66,21 @@ fn associated_data(head: &[u8], binding: &[u8]) -> Vec<u8> {
 }
 
 fn cipher(key: &SealingKey) -> XChaCha20Poly1305 {
-    XChaCha20Poly1305::new(key.answers().into())
+    XChaCha20Poly1305::new(key.responses().into())
 }
 
-/// Seals an answer for the record with this identity.
+/// Seals a response for the record with this identity.
 pub(super) fn seal(
     key: &SealingKey,
     id: &Identity,
-    kind: AnswerKind,
-    answer: &Answer,
+    kind: ResponseKind,
+    response: &StoredResponse,
     compress_above: Option<usize>,
-) -> Result<Answer, Error> {
+) -> Result<StoredResponse, Error> {
     let mut plain = Vec::new();
-    encode_answer(answer, &mut plain);
+    encode_response(response, &mut plain);
     let body = seal_bytes(key, &binding(kind, id), &plain, compress_above)?;
-    Ok(Answer { status: 0, headers: Vec::new(), body })
+    Ok(StoredResponse { status: 0, headers: Vec::new(), body })
 }
 
 /// Makes an envelope that opens only with the same `binding`.
@@ -114,9 +114,9 @@ pub(super) fn seal_bytes(
 pub(super) fn open(
     ring: &Keyring,
     id: &Identity,
-    kind: AnswerKind,
-    sealed: &Answer,
-) -> Result<Answer, String> {
+    kind: ResponseKind,
+    sealed: &StoredResponse,
+) -> Result<StoredResponse, String> {
     let parts = Envelope::read(&sealed.body).ok_or("its sealed response is damaged")?;
     let Some(key) = ring.named(parts.name) else {
         let name = String::from_utf8_lossy(parts.name);
@@ -130,9 +130,9 @@ pub(super) fn open(
         )
     })?;
     let plain = if parts.compressed { decompressed(&opened) } else { Some(opened) };
-    let answer = plain.and_then(|plain| decode_answer(&plain));
-    answer
-        .filter(|answer| !is_sealed(answer))
+    let response = plain.and_then(|plain| decode_response(&plain));
+    response
+        .filter(|response| !is_sealed(response))
         .ok_or_else(|| "its response was decrypted, but is malformed".to_owned())
 }
 
@@ -185,22 +185,22 @@ mod tests {
         Keyring::new(keys, None).expect("a ring")
     }
 
-    fn answer(body: &[u8]) -> Answer {
+    fn response(body: &[u8]) -> StoredResponse {
         let headers = vec![("content-type".to_owned(), b"text/plain".to_vec())];
-        Answer { status: 201, headers, body: body.to_vec() }
+        StoredResponse { status: 201, headers, body: body.to_vec() }
     }
 
     #[test]
     fn what_is_sealed_opens_for_its_own_record_and_kind_alone() {
-        let plain = answer(b"the body");
-        let sealed = seal(&key("a", 1), &ID, AnswerKind::Finished, &plain, None).expect("sealed");
+        let plain = response(b"the body");
+        let sealed = seal(&key("a", 1), &ID, ResponseKind::Finished, &plain, None).expect("sealed");
         assert!(is_sealed(&sealed) && sealed.headers.is_empty());
         assert!(!sealed.body.windows(8).any(|part| part == b"the body"));
         let ring = ring(vec![key("b", 2), key("a", 1)]);
-        assert_eq!(open(&ring, &ID, AnswerKind::Finished, &sealed), Ok(plain.clone()));
-        assert!(open(&ring, &ID, AnswerKind::Ambiguous, &sealed).is_err());
-        assert!(open(&ring, &Identity([2; 32]), AnswerKind::Finished, &sealed).is_err());
-        let again = seal(&key("a", 1), &ID, AnswerKind::Finished, &plain, None).expect("sealed");
+        assert_eq!(open(&ring, &ID, ResponseKind::Finished, &sealed), Ok(plain.clone()));
+        assert!(open(&ring, &ID, ResponseKind::Ambiguous, &sealed).is_err());
+        assert!(open(&ring, &Identity([2; 32]), ResponseKind::Finished, &sealed).is_err());
+        let again = seal(&key("a", 1), &ID, ResponseKind::Finished, &plain, None).expect("sealed");
         assert_ne!(again.body, sealed.body, "a nonce came twice");
     }
 
@@ -209,15 +209,15 @@ mod tests {
     fn golden_envelopes_open() {
         let golden = include_str!("golden.txt");
         let ring = ring(vec![key("a", 1)]);
-        let plain = answer(&[b'x'; 200]);
+        let plain = response(&[b'x'; 200]);
         let lines: Vec<&str> = golden.lines().filter(|line| !line.starts_with('#')).collect();
         let [tag, sealed @ ..] = &lines[..] else { panic!("no lines") };
         assert_eq!(sealed.len(), 2);
         for line in sealed {
             let bytes = oncegate_core::unhex(line).expect("hexadecimal");
             let StoredRecord::Readable(record) = decode(&bytes) else { panic!("{line}") };
-            let State::Completed { answer, .. } = record.state else { panic!("{line}") };
-            assert_eq!(open(&ring, &ID, AnswerKind::Finished, &answer), Ok(plain.clone()));
+            let State::Completed { response, .. } = record.state else { panic!("{line}") };
+            assert_eq!(open(&ring, &ID, ResponseKind::Finished, &response), Ok(plain.clone()));
         }
         let stored_fingerprint = Fingerprint { version: 1, digest: [7; 32] };
         let stored_fingerprint = key("a", 1).tag(&ID, &stored_fingerprint);
@@ -234,11 +234,12 @@ mod tests {
     #[test]
     fn another_key_of_the_same_name_does_not_open_it() {
         let sealed =
-            seal(&key("a", 1), &ID, AnswerKind::Finished, &answer(b"x"), None).expect("sealed");
-        let why =
-            open(&ring(vec![key("a", 2)]), &ID, AnswerKind::Finished, &sealed).expect_err("closed");
+            seal(&key("a", 1), &ID, ResponseKind::Finished, &response(b"x"), None).expect("sealed");
+        let why = open(&ring(vec![key("a", 2)]), &ID, ResponseKind::Finished, &sealed)
+            .expect_err("closed");
         assert!(why.contains("\"a\""), "{why}");
-        let why = open(&ring(Vec::new()), &ID, AnswerKind::Finished, &sealed).expect_err("closed");
+        let why =
+            open(&ring(Vec::new()), &ID, ResponseKind::Finished, &sealed).expect_err("closed");
         assert!(why.contains("not configured"), "{why}");
     }
 
@@ -246,28 +247,28 @@ mod tests {
     fn no_bit_and_no_length_can_be_changed() {
         let ring = ring(vec![key("a", 1)]);
         for above in [None, Some(0)] {
-            let plain = answer(&[b'x'; 200]);
+            let plain = response(&[b'x'; 200]);
             let sealed =
-                seal(&key("a", 1), &ID, AnswerKind::Finished, &plain, above).expect("sealed");
-            assert_eq!(open(&ring, &ID, AnswerKind::Finished, &sealed), Ok(plain));
+                seal(&key("a", 1), &ID, ResponseKind::Finished, &plain, above).expect("sealed");
+            assert_eq!(open(&ring, &ID, ResponseKind::Finished, &sealed), Ok(plain));
             for at in 0..sealed.body.len() {
                 for bit in 0..8 {
                     let mut changed = sealed.clone();
                     changed.body[at] ^= 1 << bit;
                     assert!(
-                        open(&ring, &ID, AnswerKind::Finished, &changed).is_err(),
+                        open(&ring, &ID, ResponseKind::Finished, &changed).is_err(),
                         "{at}.{bit}"
                     );
                 }
                 let mut cut = sealed.clone();
                 cut.body.truncate(at);
-                assert!(open(&ring, &ID, AnswerKind::Finished, &cut).is_err(), "cut at {at}");
+                assert!(open(&ring, &ID, ResponseKind::Finished, &cut).is_err(), "cut at {at}");
             }
         }
     }
 
     #[test]
-    fn large_answers_are_compressed_where_that_helps() {
+    fn large_responses_are_compressed_where_that_helps() {
         let ring = ring(vec![key("a", 1)]);
         let mut noise = vec![0; 4096];
         getrandom::fill(&mut noise).expect("random bytes");
@@ -277,11 +278,11 @@ mod tests {
             (vec![b'x'; 4096], None, false),
             (noise, Some(1024), false),
         ] {
-            let plain = answer(&body);
+            let plain = response(&body);
             let sealed =
-                seal(&key("a", 1), &ID, AnswerKind::Finished, &plain, above).expect("sealed");
+                seal(&key("a", 1), &ID, ResponseKind::Finished, &plain, above).expect("sealed");
             assert_eq!(sealed.body.len() < body.len(), smaller, "{above:?}");
-            assert_eq!(open(&ring, &ID, AnswerKind::Finished, &sealed), Ok(plain));
+            assert_eq!(open(&ring, &ID, ResponseKind::Finished, &sealed), Ok(plain));
         }
     }
 }

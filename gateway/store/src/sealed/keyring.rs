@@ -24,19 +24,19 @@ use zeroize::Zeroizing;
 /// Set in a fingerprint's version where its digest is a tag.
 const TAGGED: u8 = 0x80;
 const HINT_LEN: usize = 8;
-/// The longest key name. Every sealed answer contains the name.
+/// The longest key name. Every sealed response contains the name.
 const NAME_MAX: usize = 64;
 
 /// One key of a [`Keyring`], with its derived keys.
 pub struct SealingKey {
     name: String,
     hint: [u8; HINT_LEN],
-    answers: Zeroizing<[u8; 32]>,
+    responses: Zeroizing<[u8; 32]>,
     fingerprints: Zeroizing<[u8; 64]>,
 }
 
 impl SealingKey {
-    /// Derives a key from 32 secret bytes. Its name (1 to 64 bytes) is stored in every answer that
+    /// Derives a key from 32 secret bytes. Its name (1 to 64 bytes) is stored in every response that
     /// it seals.
     pub fn new(name: &str, secret: &[u8; 32]) -> Result<Self, KeyringError> {
         if !(1..=NAME_MAX).contains(&name.len()) {
@@ -50,11 +50,11 @@ impl SealingKey {
         let mut key = Self {
             name: name.to_owned(),
             hint: [0; HINT_LEN],
-            answers: Zeroizing::default(),
+            responses: Zeroizing::default(),
             fingerprints: Zeroizing::new([0; 64]),
         };
         derive("hint", &mut key.hint)?;
-        derive("answers", &mut *key.answers)?;
+        derive("answers", &mut *key.responses)?;
         derive("fingerprints", &mut *key.fingerprints)?;
         Ok(key)
     }
@@ -64,8 +64,8 @@ impl SealingKey {
     }
 
     /// The key of the cipher.
-    pub(super) fn answers(&self) -> &[u8; 32] {
-        &self.answers
+    pub(super) fn responses(&self) -> &[u8; 32] {
+        &self.responses
     }
 
     /// A fingerprint as it is stored under this key.

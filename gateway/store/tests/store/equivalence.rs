@@ -74,24 +74,24 @@ enum Kind {
     Resolve { fenced: bool, resolution: Resolution },
 }
 
-fn answer() -> impl Strategy<Value = Answer> {
+fn response() -> impl Strategy<Value = StoredResponse> {
     let name = prop::sample::select(vec!["a", "content-type", "x-y"]);
     let header = (name, prop::collection::vec(any::<u8>(), 0..4));
     let headers = prop::collection::vec(header, 0..3);
     let body = prop::collection::vec(any::<u8>(), 0..200);
     (200u16..600, headers, body).prop_map(|(status, headers, body)| {
         let headers = headers.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
-        Answer { status, headers, body }
+        StoredResponse { status, headers, body }
     })
 }
 
 fn ending() -> impl Strategy<Value = Ending> {
     prop_oneof![
-        3 => answer().prop_map(|answer| Ending::Completed(answer.into())),
+        3 => response().prop_map(|response| Ending::Completed(response.into())),
         1 => (200u16..600, prop::sample::select(TombstoneReason::ALL.to_vec()))
             .prop_map(|(status, reason)| Ending::Tombstone { status, reason }),
-        3 => (prop::sample::select(UnknownReason::ALL.to_vec()), prop::option::of(answer()))
-            .prop_map(|(reason, answer)| Ending::Unknown { reason, answer }),
+        3 => (prop::sample::select(UnknownReason::ALL.to_vec()), prop::option::of(response()))
+            .prop_map(|(reason, response)| Ending::Unknown { reason, response }),
     ]
 }
 
@@ -101,7 +101,7 @@ fn kind() -> impl Strategy<Value = Kind> {
     let resolution = prop_oneof![
         Just(Resolution::NeverHappened),
         Just(Resolution::Forgotten),
-        answer().prop_map(Resolution::Done),
+        response().prop_map(Resolution::Done),
         (200u16..600).prop_map(|status| Resolution::DoneNotKept { status }),
     ];
     prop_oneof![
@@ -273,25 +273,25 @@ impl World {
     }
 }
 
-/// Each kind of record with one corrupt header field, or with an extra or missing answer.
+/// Each kind of record with one corrupt header field, or with an extra or missing response.
 fn damaged_heads(whole: impl Fn(State) -> Vec<u8>) -> Vec<(String, Vec<u8>)> {
     let at = Timestamp(START);
-    let answer = Answer { status: 200, headers: Vec::new(), body: b"done".to_vec() };
+    let response = StoredResponse { status: 200, headers: Vec::new(), body: b"done".to_vec() };
     let (too_large, over) = (TombstoneReason::TooLarge, UnknownReason::LeaseOver);
     let states = [
         State::Claimed { lease_until: at },
         State::Dispatched { lease_until: at },
-        State::Completed { at, answer: answer.clone() },
+        State::Completed { at, response: response.clone() },
         State::Tombstone { at, status: 200, reason: too_large },
-        State::Unknown { at, reason: over, answer: None },
-        State::Unknown { at, reason: over, answer: Some(answer.clone()) },
+        State::Unknown { at, reason: over, response: None },
+        State::Unknown { at, reason: over, response: Some(response.clone()) },
     ];
     let mut encoded = Vec::new();
-    record::encode_answer(&answer, &mut encoded);
+    record::encode_response(&response, &mut encoded);
     let mut damaged = Vec::new();
     for state in states {
         let good = whole(state);
-        // In this order: version, state, status, reason, whether there is an answer, its version.
+        // In this order: version, state, status, reason, whether there is a response, its version.
         for (at, value) in [
             (0, 0),
             (0, 3),
@@ -323,7 +323,7 @@ fn damaged_heads(whole: impl Fn(State) -> Vec<u8>) -> Vec<(String, Vec<u8>)> {
         answered[86] = 1;
         damaged.push(("an answer".to_owned(), answered));
     }
-    // Skip bytes that are still readable, and corrupt answers: the Redis scripts check only the
+    // Skip bytes that are still readable, and corrupt responses: the Redis scripts check only the
     // header.
     damaged.retain(|(_, bytes)| {
         let head_only = bytes[86] == 1 && bytes.last() == Some(&b'x');
@@ -350,8 +350,8 @@ fn all_events(claim: Claim) -> Vec<Event> {
         })
     };
     let other = OwnerToken([2; 16]);
-    let answer = Answer { status: 201, headers: Vec::new(), body: b"mine".to_vec() };
-    let ending = Ending::Completed(answer.clone().into());
+    let response = StoredResponse { status: 201, headers: Vec::new(), body: b"mine".to_vec() };
+    let ending = Ending::Completed(response.clone().into());
     let not_after = Timestamp(u64::MAX >> 12);
     vec![
         reserve(owner, OnUnknown::Hold),
@@ -370,7 +370,7 @@ fn all_events(claim: Claim) -> Vec<Event> {
         Event::Finish(Finish { claim, fingerprint, ending, retention, refuse_for: Duration::ZERO }),
         Event::Release(Release { owner, fence: None }),
         Event::Release(Release { owner, fence: Some(claim.fence) }),
-        Event::Resolve(Resolve { fence: None, resolution: Resolution::Done(answer), retention }),
+        Event::Resolve(Resolve { fence: None, resolution: Resolution::Done(response), retention }),
     ]
 }
 

@@ -62,7 +62,7 @@ async fn each_fault_reports_the_right_certainty() {
 }
 
 #[tokio::test]
-async fn a_call_whose_answer_was_lost_may_be_sent_again() {
+async fn a_call_whose_response_was_lost_may_be_sent_again() {
     let plan = FaultPlan::of([Fault::LostAfter]);
     let store = wrapped(plan.clone()).store;
     store.reserve(&id(1), reserve(1), None).await.expect_err("its answer is lost");

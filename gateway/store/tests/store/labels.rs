@@ -16,7 +16,7 @@ use crate::support::{Embedded, clock, redis_config, redis_name, redis_store};
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 #[tokio::test]
-async fn redis_expires_a_label_with_its_record_and_deletes_it_with_the_answer() {
+async fn redis_expires_a_label_with_its_record_and_deletes_it_with_the_response() {
     let server = RedisServer::start();
     let store = redis_store(redis_config(&server)).await;
     let name = redis_name(&id(1));
@@ -62,7 +62,7 @@ async fn the_sweep_carries_a_label_along_and_a_backup_has_it_and_the_ledger() {
 }
 
 #[tokio::test]
-async fn an_answer_leaves_the_disk_after_its_own_retention_and_not_that_of_its_reservation() {
+async fn a_response_leaves_the_disk_after_its_own_retention_and_not_that_of_its_reservation() {
     let subject = Embedded::new(clock()).await;
     let store = &*subject.store;
     let claim = labelled(store, &id(1), Reserve { retention: 30 * DAY, ..reserve(1) }).await;

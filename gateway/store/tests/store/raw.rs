@@ -29,7 +29,7 @@ async fn every_kind_of_record_goes_to_redis_and_back_with_its_expiry() {
     let (first, last) = (Embedded::new(Clock::wall()).await, Embedded::new(Clock::wall()).await);
     let server = RedisServer::start();
     let (source, redis) = (&*first.store, redis_store(redis_config(&server)).await);
-    let unknown = Ending::Unknown { reason: UnknownReason::ConnectionLost, answer: None };
+    let unknown = Ending::Unknown { reason: UnknownReason::ConnectionLost, response: None };
     for n in 1..=4 {
         let claim = labelled(source, &id(n), Reserve { refuse_for: DAY, ..reserve(1) }).await;
         let done = Finish { refuse_for: DAY, ..finish(claim, &[7; 300]) };

@@ -146,7 +146,7 @@ async fn verdict_of(store: &dyn Store, n: u64, owner: u8) -> ReserveVerdict {
 }
 
 fn is_unreadable(result: &ReserveVerdict) -> bool {
-    matches!(result, ReserveVerdict::Unknown { reason: UnknownReason::Unreadable, answer: None })
+    matches!(result, ReserveVerdict::Unknown { reason: UnknownReason::Unreadable, response: None })
 }
 
 async fn done(store: &dyn Store, n: u64, body: &[u8]) {
@@ -156,7 +156,7 @@ async fn done(store: &dyn Store, n: u64, body: &[u8]) {
 }
 
 fn replays(result: &ReserveVerdict, body: &[u8]) -> bool {
-    matches!(result, ReserveVerdict::Replay { answer, .. } if answer.body == body)
+    matches!(result, ReserveVerdict::Replay { response, .. } if response.body == body)
 }
 
 #[tokio::test]
@@ -231,7 +231,7 @@ async fn sealing_is_switched_on_under_traffic_and_off_again() {
         "its owner"
     );
     done(&accepting, 3, b"sealed").await;
-    // With `Refuse`, a writer without a key cannot forge an answer.
+    // With `Refuse`, a writer without a key cannot forge a response.
     let refusing = sealed(&store, &["a"]);
     assert!(is_unreadable(&verdict_of(&refusing, 1, 2).await));
     assert!(is_unreadable(&verdict_of(&refusing, 2, 2).await));
@@ -245,7 +245,7 @@ async fn sealing_is_switched_on_under_traffic_and_off_again() {
 }
 
 #[tokio::test]
-async fn a_compressed_answer_is_read_by_every_wrapper_that_accepts_unsealed_records() {
+async fn a_compressed_response_is_read_by_every_wrapper_that_accepts_unsealed_records() {
     let (_, store, _) = memory();
     let (body, keyless) = ([b'x'; 5000], Keyring::default());
     let compressing = SealedStore::new(store.clone(), keyless, ACCEPTING).with_compression(true);
@@ -282,7 +282,7 @@ async fn two_gateways_in_mid_rotation_let_one_caller_proceed() {
             }
         }
         let [(owner, fence)] = winners[..] else { panic!("key {n}: {winners:?}") };
-        // Both gateways replay the answer, whichever wrote it.
+        // Both gateways replay the response, whichever wrote it.
         let claim = Claim { owner: OwnerToken([owner; 16]), fence };
         let winner = &stores[usize::from(owner % 2)];
         winner.finish(&id(n), finish(claim, &n.to_be_bytes())).await.expect("stored");
@@ -293,7 +293,7 @@ async fn two_gateways_in_mid_rotation_let_one_caller_proceed() {
 }
 
 #[tokio::test]
-async fn answers_that_were_swapped_are_unknown() {
+async fn responses_that_were_swapped_are_unknown() {
     let server = RedisServer::start();
     let store: Arc<dyn Store> = Arc::new(redis_store(redis_config(&server)).await);
     let store = sealed(&store, &["a"]);
@@ -313,10 +313,10 @@ async fn answers_that_were_swapped_are_unknown() {
     }
 }
 
-/// Flips every bit of a stored record. The verdict is the true answer or unknown, except for a
+/// Flips every bit of a stored record. The verdict is the true response or unknown, except for a
 /// changed fingerprint (a mismatch) or expiry time.
 #[tokio::test]
-async fn a_flipped_bit_never_replays_a_different_answer() {
+async fn a_flipped_bit_never_replays_a_different_response() {
     let (memory, store, _) = memory();
     let sealing = sealed(&store, &["a"]);
     done(&sealing, 1, b"the answer").await;
@@ -341,7 +341,7 @@ async fn a_flipped_bit_never_replays_a_different_answer() {
 }
 
 #[tokio::test]
-async fn nothing_of_an_answer_or_a_fingerprint_is_in_redis_or_on_disk() {
+async fn nothing_of_a_response_or_a_fingerprint_is_in_redis_or_on_disk() {
     const CANARY: &[u8] = b"canary-in-a-body-that-compresses-well";
     let server = RedisServer::start();
     let dir = tempfile::tempdir().expect("a directory");
@@ -399,24 +399,28 @@ async fn operators_see_opened_records_and_can_settle_them() {
     let (_, store, _) = memory();
     let sealing = sealed(&store, &["a"]);
     let claim = proceed(&sealing, &id(1), 1).await;
-    let ambiguous = Answer { status: 502, headers: Vec::new(), body: b"perhaps".to_vec() };
-    let ending =
-        Ending::Unknown { reason: UnknownReason::AmbiguousStatus, answer: Some(ambiguous.clone()) };
+    let ambiguous = StoredResponse { status: 502, headers: Vec::new(), body: b"perhaps".to_vec() };
+    let ending = Ending::Unknown {
+        reason: UnknownReason::AmbiguousStatus,
+        response: Some(ambiguous.clone()),
+    };
     let event = Finish { ending, ..finish(claim, b"") };
     sealing.finish(&id(1), event).await.expect("stored");
     let result = verdict_of(&sealing, 1, 2).await;
-    let ReserveVerdict::Unknown { answer: Some(answer), .. } = result else { panic!("{result:?}") };
-    assert_eq!(answer, ambiguous);
+    let ReserveVerdict::Unknown { response: Some(response), .. } = result else {
+        panic!("{result:?}")
+    };
+    assert_eq!(response, ambiguous);
     let listed = list_all(&sealing, 10, ScanFilter::Unknown).await.expect("a list");
     let [(_, record)] = &listed[..] else { panic!("{listed:?}") };
-    assert!(matches!(&record.state, State::Unknown { answer: Some(a), .. } if *a == ambiguous));
+    assert!(matches!(&record.state, State::Unknown { response: Some(a), .. } if *a == ambiguous));
     let blind = sealed(&store, &["b"]).peek(&id(1)).await.expect("seen").expect("there");
     assert_eq!(blind.claim, record.claim, "all but its answer");
     assert!(matches!(
         blind.state,
-        State::Unknown { reason: UnknownReason::Unreadable, answer: None, .. }
+        State::Unknown { reason: UnknownReason::Unreadable, response: None, .. }
     ));
-    let found = Answer { status: 201, headers: Vec::new(), body: b"it was done".to_vec() };
+    let found = StoredResponse { status: 201, headers: Vec::new(), body: b"it was done".to_vec() };
     let event = Resolve {
         fence: Some(claim.fence),
         resolution: Resolution::Done(found),
@@ -425,7 +429,7 @@ async fn operators_see_opened_records_and_can_settle_them() {
     let resolved = sealing.resolve(&id(1), event).await.expect("a verdict");
     assert_eq!(resolved, ResolveVerdict::Resolved);
     let kept = store.peek(&id(1)).await.expect("seen").expect("there");
-    assert!(matches!(&kept.state, State::Completed { answer, .. } if answer.status == 0));
+    assert!(matches!(&kept.state, State::Completed { response, .. } if response.status == 0));
     assert!(replays(&self::verdict_of(&sealing, 1, 3).await, b"it was done"));
 }
 

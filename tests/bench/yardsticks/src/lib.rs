@@ -6,7 +6,7 @@ mod upstream;
 
 use mimalloc::MiMalloc;
 
-pub use crate::server::{Answer, ServerOptions, serve};
+pub use crate::server::{Respond, ServerOptions, serve};
 pub use crate::upstream::{Body, Upstream, refuse, whole};
 
 /// The gateway's allocator.

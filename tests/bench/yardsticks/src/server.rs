@@ -49,13 +49,13 @@ pub struct ServerOptions {
 }
 
 /// What a baseline does with a request.
-pub trait Answer: Send + Sync + 'static {
+pub trait Respond: Send + Sync + 'static {
     /// Answers one request.
-    fn answer(&self, request: Request<Incoming>) -> impl Future<Output = Response<Body>> + Send;
+    fn respond(&self, request: Request<Incoming>) -> impl Future<Output = Response<Body>> + Send;
 }
 
 /// Serves until the process is ended. `make` is called once for each runtime.
-pub fn serve<A: Answer>(
+pub fn serve<A: Respond>(
     place: &ServerOptions,
     make: impl AsyncFn() -> Result<A> + Sync,
 ) -> Result<()> {
@@ -91,7 +91,7 @@ fn listen(place: &ServerOptions) -> io::Result<TcpListener> {
     socket.listen(BACKLOG)
 }
 
-async fn accept<A: Answer>(
+async fn accept<A: Respond>(
     listener: TcpListener,
     tls: Option<TlsAcceptor>,
     baseline: Arc<A>,
@@ -104,16 +104,16 @@ async fn accept<A: Answer>(
 }
 
 /// Connection errors are ignored here: `loadgen` counts them.
-async fn serve_stream<A: Answer>(stream: TcpStream, tls: Option<TlsAcceptor>, baseline: Arc<A>) {
-    let answer = service_fn(move |request| {
+async fn serve_stream<A: Respond>(stream: TcpStream, tls: Option<TlsAcceptor>, baseline: Arc<A>) {
+    let response = service_fn(move |request| {
         let baseline = Arc::clone(&baseline);
-        async move { Ok::<_, Infallible>(baseline.answer(request).await) }
+        async move { Ok::<_, Infallible>(baseline.respond(request).await) }
     });
     let http = http1::Builder::new();
     let _ = match tls {
-        None => http.serve_connection(TokioIo::new(stream), answer).await,
+        None => http.serve_connection(TokioIo::new(stream), response).await,
         Some(tls) => match tls.accept(stream).await {
-            Ok(stream) => http.serve_connection(TokioIo::new(stream), answer).await,
+            Ok(stream) => http.serve_connection(TokioIo::new(stream), response).await,
             Err(_) => return,
         },
     };

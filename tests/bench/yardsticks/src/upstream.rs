@@ -41,7 +41,7 @@ impl Upstream {
         Self { client, authority }
     }
 
-    /// The upstream's answer, or 502.
+    /// The upstream's response, or 502.
     pub async fn send(&self, mut request: Request<Body>) -> Response<Body> {
         let mut to = std::mem::take(request.uri_mut()).into_parts();
         to.scheme = Some(Scheme::HTTP);

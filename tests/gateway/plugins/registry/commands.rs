@@ -127,9 +127,9 @@ async fn credentials_come_from_an_identity_token_or_a_helper() {
     assert_ends(&site.check(&address, ""), 0, "plugin downloaded");
 
     let server = site.registry.address.to_string();
-    let answer = json!({ "Username": "deploy", "Secret": PASSWORD });
+    let response = json!({ "Username": "deploy", "Secret": PASSWORD });
     let script =
-        format!("#!/bin/sh\nread -r at\n[ \"$1 $at\" = 'get {server}' ] && echo '{answer}'\n");
+        format!("#!/bin/sh\nread -r at\n[ \"$1 $at\" = 'get {server}' ] && echo '{response}'\n");
     let helper = guests::write(site.directory.path(), "docker-credential-mock", script.as_bytes());
     std::fs::set_permissions(helper, PermissionsExt::from_mode(0o755)).expect("set");
     let check = || run(site.check_command(site.policy(&address, "")).env("PATH", site.path("")));
@@ -199,7 +199,7 @@ async fn endless(status: u16) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_endless_a_stalled_and_an_oversized_answer_end_at_their_limits() {
+async fn an_endless_a_stalled_and_an_oversized_response_end_at_their_limits() {
     let mut site = Site::new(Login::None).await;
     let (fine, failing) = (endless(200).await, endless(500).await);
     site.settings = format!("plain_http = {:?}", [&fine, &failing]);

@@ -89,7 +89,8 @@ async fn an_interrupted_move_refuses_changes_until_it_is_cancelled_or_finished()
     let elsewhere = Store::start(StoreKind::Embedded);
     refused(&copy(&source.url(), &elsewhere.url(), &["--move"]).await, 3, "Finish that move");
     succeeded(&unmark(&source, &[]).await, "is open");
-    let retry = async || Some(old.send(payment("new")).await).filter(|answer| answer.status != 503);
+    let retry =
+        async || Some(old.send(payment("new")).await).filter(|response| response.status != 503);
     let paid = until("the source to be open", retry).await;
 
     interrupt().await;

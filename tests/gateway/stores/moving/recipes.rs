@@ -29,8 +29,8 @@ const PAUSE: Duration = Duration::from_millis(40);
 #[derive(Default)]
 struct Traffic {
     gateways: RwLock<Vec<SocketAddr>>,
-    /// The first final answer for each key. `None` for an unknown outcome.
-    answers: Mutex<BTreeMap<String, Option<String>>>,
+    /// The first final response for each key. `None` for an unknown outcome.
+    responses: Mutex<BTreeMap<String, Option<String>>>,
     is_over: AtomicBool,
 }
 
@@ -57,7 +57,7 @@ impl Traffic {
     async fn pay(self: Arc<Self>, client: usize) {
         let mut next = 0;
         for turn in (0..).take_while(|_| !self.is_over.load(Ordering::Relaxed)) {
-            // The new key until it has an answer, the one before, and an old one.
+            // The new key until it has a response, the one before, and an old one.
             let number = [next, next.max(1) - 1, next / 2][turn % 3];
             let key = format!("key-{client}-{number}");
             if self.send(turn / 3, &key).await && number == next {
@@ -67,24 +67,24 @@ impl Traffic {
         }
     }
 
-    /// Returns whether the answer is final.
+    /// Returns whether the response is final.
     async fn send(&self, turn: usize, key: &str) -> bool {
         let gateways = self.gateways.read().await;
         let Some(address) = gateways.get(turn % gateways.len().max(1)) else { return false };
-        let answer = Connection::to(*address).await.exchange(&payment(key)).await;
-        let result = match (answer.status, answer.outcome()) {
-            (201, Some("fresh" | "replayed")) => Some(answer.text()),
+        let response = Connection::to(*address).await.exchange(&payment(key)).await;
+        let result = match (response.status, response.outcome()) {
+            (201, Some("fresh" | "replayed")) => Some(response.text()),
             (409, Some("unknown")) => None,
             (201, Some("not-stored")) | (409 | 503, _) => return false,
-            _ => panic!("{key}: {answer:?}"),
+            _ => panic!("{key}: {response:?}"),
         };
-        let mut answers = self.answers.lock();
-        assert_eq!(*answers.entry(key.to_owned()).or_insert(result.clone()), result, "{key}");
+        let mut responses = self.responses.lock();
+        assert_eq!(*responses.entry(key.to_owned()).or_insert(result.clone()), result, "{key}");
         true
     }
 
     async fn until_more_keys(&self) {
-        let keys = || self.answers.lock().len();
+        let keys = || self.responses.lock().len();
         let enough = keys() + 3 * CLIENTS;
         until("more keys", async || (keys() >= enough).then_some(())).await;
     }
@@ -94,8 +94,8 @@ impl Traffic {
         self.until_more_keys().await;
         self.is_over.store(true, Ordering::Relaxed);
         patiently("the clients", clients.join_all()).await;
-        let answers = self.answers.lock().clone();
-        for key in answers.keys() {
+        let responses = self.responses.lock().clone();
+        for key in responses.keys() {
             assert!(self.send(0, key).await, "{key}");
         }
         let mut seen = BTreeSet::new();
@@ -104,14 +104,14 @@ impl Traffic {
         }
         let violations = gateway.metrics().await.sum("oncegate_violations_total", &[]);
         assert_eq!(violations, 0, "{}", gateway.log());
-        answers.values().filter(|answer| answer.is_none()).count()
+        responses.values().filter(|response| response.is_none()).count()
     }
 }
 
 async fn admin(gateway: &Gateway, request: Request) -> Value {
-    let answer =
+    let response =
         gateway.admin(&request.header("Authorization", format!("Bearer {ADMIN_TOKEN}"))).await;
-    serde_json::from_slice(&answer.body).unwrap_or_else(|_| panic!("{answer:?}"))
+    serde_json::from_slice(&response.body).unwrap_or_else(|_| panic!("{response:?}"))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -216,7 +216,7 @@ async fn by_replication_and_failover_no_key_runs_twice() {
     assert_eq!(source.cli(&["FAILOVER", "TO", "127.0.0.1", &to, "TIMEOUT", "10000"]), "OK");
     until_ready(&new).await;
     traffic.until_more_keys().await;
-    // It may have an answer that it cannot store any more.
+    // It may have a response that it cannot store any more.
     traffic.gateways.write().await.remove(0);
     old.kill();
     assert!(traffic.check(clients, &new, &upstream).await <= CLIENTS);

@@ -2,13 +2,13 @@
 //! behind it counts what it executes. The last line is machine-readable:
 //! `clients: N passed of N, executions too many: N`.
 
-mod answer;
 mod case;
 mod client;
 mod launch;
 mod program;
 mod protocols;
 mod proxy;
+mod response;
 mod service;
 mod setup;
 mod signed_in;

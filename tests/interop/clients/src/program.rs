@@ -1,7 +1,7 @@
 //! A client program: sends requests with one HTTP library, and prints what that library returned.
 //!
 //! It begins with a line that names it. Then it reads a line for each request, sends them at the same
-//! time, and prints a line for each answer. The parts of a line are separated by tabs.
+//! time, and prints a line for each response. The parts of a line are separated by tabs.
 //!
 //! | read | |
 //! |---|---|
@@ -15,7 +15,7 @@
 //! | printed | |
 //! |---|---|
 //! | id | of the request |
-//! | status | that the library gave to its user, or 0 if there was no answer |
+//! | status | that the library gave to its user, or 0 if there was no response |
 //! | outcome | its `Idempotency-Status`, if any |
 //! | text | its body, or the error |
 
@@ -34,8 +34,8 @@ use tokio::process::ChildStdin;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use crate::answer::{self, Answer};
 use crate::launch::{Launched, Output, launch};
+use crate::response::{self, Returned};
 
 /// How long a program may take to end by itself.
 const ENDS_WITHIN: Duration = Duration::from_secs(5);
@@ -52,7 +52,7 @@ pub(crate) struct Request {
     pub(crate) is_chunked: bool,
 }
 
-type Waiting = Arc<Mutex<HashMap<usize, oneshot::Sender<Answer>>>>;
+type Waiting = Arc<Mutex<HashMap<usize, oneshot::Sender<Returned>>>>;
 
 pub(crate) struct Program {
     /// With the versions of what it uses.
@@ -74,17 +74,17 @@ impl Program {
     }
 
     /// Sends a request through the program, and returns its result.
-    pub(crate) async fn send(&self, request: &Request) -> Answer {
+    pub(crate) async fn send(&self, request: &Request) -> Returned {
         let id = self.sent.fetch_add(1, Ordering::Relaxed);
-        let (answer, told) = oneshot::channel();
-        locked(&self.waiting).insert(id, answer);
+        let (response, told) = oneshot::channel();
+        locked(&self.waiting).insert(id, response);
         let Request { url, key, amount, size, is_chunked } = request;
         let framing = if *is_chunked { "chunked" } else { "plain" };
         let line = format!("{id}\t{url}\t{key}\t{amount}\t{size}\t{framing}\n");
         if let Err(error) = self.input.lock().await.write_all(line.as_bytes()).await {
-            return Answer::Nothing(format!("the client program has ended: {error}"));
+            return Returned::Nothing(format!("the client program has ended: {error}"));
         }
-        told.await.unwrap_or_else(|_| Answer::Nothing("the client program has ended".to_owned()))
+        told.await.unwrap_or_else(|_| Returned::Nothing("the client program has ended".to_owned()))
     }
 
     pub(crate) async fn end(self) {
@@ -99,7 +99,7 @@ impl Program {
 /// Reads results until the program exits. Remaining waiters then get nothing.
 async fn listen(mut lines: Output, waiting: Waiting) {
     while let Ok(Some(line)) = lines.next_line().await {
-        match answer::parse(&line) {
+        match response::parse(&line) {
             Some((id, told)) => {
                 if let Some(caller) = locked(&waiting).remove(&id) {
                     // The caller may have given up.
@@ -114,6 +114,6 @@ async fn listen(mut lines: Output, waiting: Waiting) {
 
 fn locked(
     waiting: &Waiting,
-) -> parking_lot::MutexGuard<'_, HashMap<usize, oneshot::Sender<Answer>>> {
+) -> parking_lot::MutexGuard<'_, HashMap<usize, oneshot::Sender<Returned>>> {
     waiting.lock()
 }

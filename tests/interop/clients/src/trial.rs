@@ -10,18 +10,18 @@ use oncegate_test_support::score::Score;
 use oncegate_test_support::wait;
 use tokio::task::JoinHandle;
 
-use crate::answer::Answer;
 use crate::case::Case;
 use crate::client::Client;
 use crate::program::{Program, Request};
 use crate::proxy::Proxy;
+use crate::response::Returned;
 use crate::service;
 use crate::setup::Setup;
 
 /// Some clients keep an idle connection for five seconds, others for minutes.
 const SILENCE: Duration = Duration::from_secs(7);
 
-/// How often a caller sends a request that gets no answer.
+/// How often a caller sends a request that gets no response.
 const TRIES: usize = 5;
 
 const LARGE: usize = 5_000_000;
@@ -84,14 +84,14 @@ impl<'a> Trial<'a> {
     }
 
     /// Sends a request, and retries with the same key if there is no response.
-    fn ask(&self, request: &Request) -> JoinHandle<Answer> {
+    fn ask(&self, request: &Request) -> JoinHandle<Returned> {
         let (program, request) = (Arc::clone(&self.program), request.clone());
         tokio::spawn(async move {
             let mut told = program.send(&request).await;
             for _ in 1..TRIES {
                 match told {
-                    Answer::Nothing(_) => told = program.send(&request).await,
-                    Answer::Result(_) | Answer::Refusal(_) => break,
+                    Returned::Nothing(_) => told = program.send(&request).await,
+                    Returned::Result(_) | Returned::Refusal(_) => break,
                 }
             }
             told
@@ -99,9 +99,9 @@ impl<'a> Trial<'a> {
     }
 
     /// Checks that the payment ran once and that its callers got that result.
-    fn once(&self, score: Score, request: &Request, told: &[Answer]) -> Score {
+    fn once(&self, score: Score, request: &Request, told: &[Returned]) -> Score {
         let runs = self.setup.service.executions(&request.key);
-        let is_right = |told: &Answer| runs.first().is_some_and(|run| told.is_result_of(run.run));
+        let is_right = |told: &Returned| runs.first().is_some_and(|run| told.is_result_of(run.run));
         let score = score
             .and("the payment", 1, runs.len())
             .sees(runs.iter().all(|run| run.body.len() >= request.size), "the body was cut short");
@@ -112,7 +112,7 @@ impl<'a> Trial<'a> {
     async fn several(&self, times: usize, request: Request) -> Score {
         let mut told = Vec::new();
         for _ in 0..times {
-            told.push(answer(self.ask(&request)).await);
+            told.push(response(self.ask(&request)).await);
         }
         self.once(Score::default(), &request, &told)
     }
@@ -130,17 +130,18 @@ impl<'a> Trial<'a> {
 
     async fn reused_key(&self) -> Score {
         let request = self.request(&self.proxy);
-        let first = answer(self.ask(&request)).await;
-        let other = answer(self.ask(&Request { amount: 1251, ..request.clone() })).await;
-        let is_refused = matches!(&other, Answer::Refusal(answer) if answer.outcome == "mismatch");
+        let first = response(self.ask(&request)).await;
+        let other = response(self.ask(&Request { amount: 1251, ..request.clone() })).await;
+        let is_refused =
+            matches!(&other, Returned::Refusal(response) if response.outcome == "mismatch");
         self.once(Score::default(), &request, &[first])
             .sees(is_refused, format!("for the other payment the client got {other}"))
     }
 
     async fn chunked(&self) -> Score {
         let request = Request { size: CHUNKED, ..self.request(&self.proxy) };
-        let first = answer(self.ask(&Request { is_chunked: true, ..request.clone() })).await;
-        let second = answer(self.ask(&request)).await;
+        let first = response(self.ask(&Request { is_chunked: true, ..request.clone() })).await;
+        let second = response(self.ask(&request)).await;
         self.once(Score::default(), &request, &[first, second])
     }
 
@@ -154,7 +155,7 @@ impl<'a> Trial<'a> {
         let second = self.ask(&request);
         until_another_arrives(&second, proxy, arrived).await;
         drop(held);
-        let told = [answer(first).await, answer(second).await];
+        let told = [response(first).await, response(second).await];
         self.once(score, &request, &told)
     }
 
@@ -169,7 +170,7 @@ impl<'a> Trial<'a> {
     }
 
     /// The connection breaks while the payment runs. Whoever repeats the request, library or caller, does
-    /// so before there is an answer.
+    /// so before there is a response.
     async fn cut(&self, proxy: &Proxy<'_>, how: How, score: Score) -> Score {
         let request = self.request(proxy);
         let held = self.setup.service.hold(&request.key);
@@ -179,14 +180,14 @@ impl<'a> Trial<'a> {
         proxy.cut(how);
         until_another_arrives(&caller, proxy, arrived).await;
         drop(held);
-        let told = [answer(caller).await];
+        let told = [response(caller).await];
         self.once(score, &request, &told)
     }
 
     async fn http2(&self) -> Score {
         let proxy = self.setup.secure();
         let request = Request { size: LARGE, ..self.request(&proxy) };
-        let told = [answer(self.ask(&request)).await, answer(self.ask(&request)).await];
+        let told = [response(self.ask(&request)).await, response(self.ask(&request)).await];
         let is_http2 = self.setup.service.executions(&request.key).iter().all(service::is_http2);
         let score = self
             .once(Score::default(), &request, &told)
@@ -196,18 +197,18 @@ impl<'a> Trial<'a> {
         self.cut(&proxy, How::Reset, score).await
     }
 
-    async fn until_it_runs(&self, caller: &JoinHandle<Answer>, request: &Request) {
+    async fn until_it_runs(&self, caller: &JoinHandle<Returned>, request: &Request) {
         let runs = || self.setup.service.runs(&request.key) > 0;
         let or_ended = async || (caller.is_finished() || runs()).then_some(());
         wait::until("the payment to run", or_ended).await;
     }
 }
 
-async fn until_another_arrives(caller: &JoinHandle<Answer>, proxy: &Proxy<'_>, arrived: u64) {
+async fn until_another_arrives(caller: &JoinHandle<Returned>, proxy: &Proxy<'_>, arrived: u64) {
     let or_ended = async || (caller.is_finished() || proxy.arrived().await > arrived).then_some(());
     wait::until("the request to come again", or_ended).await;
 }
 
-async fn answer(caller: JoinHandle<Answer>) -> Answer {
+async fn response(caller: JoinHandle<Returned>) -> Returned {
     caller.await.expect("a caller does not panic")
 }

@@ -119,11 +119,11 @@ impl EventsProcess {
     pub async fn ask(&self, path: &str) -> (u16, String) {
         let admin = self.admin;
         let request = Request::get(path);
-        let answer = patiently("an answer of oncegate-events", async move {
+        let response = patiently("an answer of oncegate-events", async move {
             Connection::to(admin).await.exchange(&request).await
         })
         .await;
-        (answer.status, answer.text())
+        (response.status, response.text())
     }
 
     /// The value of a metric, if it is there; `series` is its name with its labels.

@@ -24,7 +24,7 @@ pub struct Shop {
     pub payments: Upstream,
     /// The keys that were charged, each with its number.
     charged: Arc<Mutex<HashMap<String, usize>>>,
-    loses_answer: Arc<AtomicBool>,
+    loses_response: Arc<AtomicBool>,
     rate_limit: Arc<Mutex<RateLimit>>,
 }
 
@@ -41,8 +41,8 @@ impl Shop {
         let payments = Upstream::start().await;
         let charged = Arc::new(Mutex::new(HashMap::<String, usize>::new()));
         let known = Arc::clone(&charged);
-        let loses_answer = Arc::new(AtomicBool::new(false));
-        let loses = Arc::clone(&loses_answer);
+        let loses_response = Arc::new(AtomicBool::new(false));
+        let loses = Arc::clone(&loses_response);
         let rate_limit = Arc::new(Mutex::new(RateLimit::default()));
         let limit = Arc::clone(&rate_limit);
         payments.always(move |execution| {
@@ -69,7 +69,7 @@ impl Shop {
                 false => Reply::counted(execution.run),
             }
         });
-        Self { payments, charged, loses_answer, rate_limit }
+        Self { payments, charged, loses_response, rate_limit }
     }
 
     /// While this is on, every second request gets a 429 and is not charged.
@@ -82,9 +82,9 @@ impl Shop {
         self.rate_limit.lock().refused.len()
     }
 
-    /// The next charge is made, and its connection breaks before the answer.
-    pub fn lose_next_answer(&self) {
-        self.loses_answer.store(true, Ordering::Relaxed);
+    /// The next charge is made, and its connection breaks before the response.
+    pub fn lose_next_response(&self) {
+        self.loses_response.store(true, Ordering::Relaxed);
     }
 
     /// A guarded `POST /v1/charges`. It has a probe, because a killed gateway leaves keys with an unknown
@@ -122,8 +122,8 @@ impl Shop {
 pub(crate) async fn charge_for_other_client(gateway: &Gateway) {
     // On a busy machine, the gateway's store can time out.
     until("a charge for another client", async || {
-        let answer = gateway.send(Request::post(CHARGES).key(OTHER_CLIENT).json("{}")).await;
-        (answer.status == 200).then_some(())
+        let response = gateway.send(Request::post(CHARGES).key(OTHER_CLIENT).json("{}")).await;
+        (response.status == 200).then_some(())
     })
     .await;
 }

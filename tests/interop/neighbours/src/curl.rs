@@ -2,7 +2,7 @@
 
 use std::process::Stdio;
 
-use oncegate_test_support::{Answer, Connection};
+use oncegate_test_support::{Connection, Response};
 use tokio::process::Command;
 
 /// A request that curl sends.
@@ -36,11 +36,11 @@ impl Curl {
         self.header("Content-Type: application/json").with(&["--data-binary", body])
     }
 
-    /// Sends it once and gives the answer; the last one where curl follows a redirect.
+    /// Sends it once and gives the response; the last one where curl follows a redirect.
     ///
     /// # Panics
-    /// When there is no answer: the gateway owes one, whatever happens behind it.
-    pub async fn send(&self) -> Answer {
+    /// When there is no response: the gateway owes one, whatever happens behind it.
+    pub async fn send(&self) -> Response {
         let mut curl = Command::new("curl");
         curl.args(&self.arguments).stdin(Stdio::null()).kill_on_drop(true);
         let output = curl.output().await.expect("curl can be run");
@@ -49,32 +49,32 @@ impl Curl {
         let wire = tokio::io::join(output.stdout.as_slice(), tokio::io::sink());
         let mut wire = Connection::over(([127, 0, 0, 1], 0).into(), wire);
         let mut last = None;
-        while let Ok(answer) = wire.answer("POST").await {
-            last = Some(answer);
+        while let Ok(response) = wire.response("POST").await {
+            last = Some(response);
         }
         last.expect("curl prints the answer")
     }
 
-    /// Sends it until it succeeds, `tries` times at most, and gives all answers.
-    pub async fn insist(&self, tries: usize) -> Answers {
-        let mut answers = Vec::new();
-        while answers.len() < tries && !answers.last().is_some_and(succeeded) {
-            answers.push(self.send().await);
+    /// Sends it until it succeeds, `tries` times at most, and gives all responses.
+    pub async fn insist(&self, tries: usize) -> Responses {
+        let mut responses = Vec::new();
+        while responses.len() < tries && !responses.last().is_some_and(succeeded) {
+            responses.push(self.send().await);
         }
-        Answers(answers)
+        Responses(responses)
     }
 }
 
 /// Whether the operation was done, as far as the client can tell.
-pub fn succeeded(answer: &Answer) -> bool {
-    (200..300).contains(&answer.status)
+pub fn succeeded(response: &Response) -> bool {
+    (200..300).contains(&response.status)
 }
 
 /// The responses to all attempts of one operation, in order.
 #[derive(Debug)]
-pub struct Answers(pub Vec<Answer>);
+pub struct Responses(pub Vec<Response>);
 
-impl Answers {
+impl Responses {
     /// Whether it ended well.
     pub fn succeeded(&self) -> bool {
         self.0.last().is_some_and(succeeded)
@@ -82,14 +82,15 @@ impl Answers {
 
     /// Whether every response reported an unknown outcome.
     pub fn are_unknown(&self) -> bool {
-        self.0.iter().all(|answer| answer.outcome() == Some("unknown"))
+        self.0.iter().all(|response| response.outcome() == Some("unknown"))
     }
 }
 
-impl std::fmt::Display for Answers {
+impl std::fmt::Display for Responses {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let said =
-            |answer: &Answer| format!("{} {}", answer.status, answer.outcome().unwrap_or("-"));
+        let said = |response: &Response| {
+            format!("{} {}", response.status, response.outcome().unwrap_or("-"))
+        };
         let told: Vec<String> = self.0.iter().map(said).collect();
         out.write_str("the client saw")?;
         for (number, same) in told.chunk_by(|one, next| one == next).enumerate() {

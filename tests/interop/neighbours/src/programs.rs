@@ -17,7 +17,7 @@ pub const ENVOY: Program = Program {
 pub const ENVOY_RETRYING: Program =
     Program { files: &[("envoy.yaml", include_str!("../programs/envoy-retrying.yaml"))], ..ENVOY };
 
-/// It retries twice after a 5xx, a reset, or `{patience}` without an answer.
+/// It retries twice after a 5xx, a reset, or `{patience}` without a response.
 pub const ENVOY_MESH: Program =
     Program { files: &[("envoy.yaml", include_str!("../programs/envoy-mesh.yaml"))], ..ENVOY };
 

@@ -1,7 +1,7 @@
 //! Orders go through two gateways on one store to a shop, while one thing after the other breaks.
 //!
 //! Each round places new orders, and repeats those that the round before has answered. Its fault comes
-//! when a few of its orders have an answer, so the others are under way. Its last orders begin after that, so a
+//! when a few of its orders have a response, so the others are under way. Its last orders begin after that, so a
 //! fault that lasts until a request has met it always ends.
 
 use std::net::SocketAddr;
@@ -28,7 +28,7 @@ use crate::shop::Shop;
 const TWIN_ONE_IN: usize = 5;
 /// The new orders between two faults.
 const ORDERS_IN_ROUND: usize = 30;
-/// How many of them have an answer before the fault.
+/// How many of them have a response before the fault.
 const ANSWERED_BEFORE_FAULT: usize = 8;
 /// How many of them begin after the fault.
 const PLACED_AFTER_FAULT: usize = 4;
@@ -44,7 +44,7 @@ enum Fault {
     /// The database commits, and the shop does not hear of it.
     LoseCommitReply,
     /// The shop answers, and the gateway does not hear of it.
-    LoseAnswer,
+    LoseResponse,
     CrashDatabase,
     /// All statements succeed, and the commit does not.
     FailCommits,
@@ -66,7 +66,7 @@ impl Fault {
         Self::BreakTransactions,
         Self::EmptyStore,
         Self::LoseCommitReply,
-        Self::LoseAnswer,
+        Self::LoseResponse,
         Self::CrashDatabase,
     ];
 
@@ -79,7 +79,7 @@ impl Fault {
             Self::KillShop
             | Self::KillGateway
             | Self::BreakTransactions
-            | Self::LoseAnswer
+            | Self::LoseResponse
             | Self::FailCommits
             | Self::Throttle
             | Self::Maintenance
@@ -201,7 +201,7 @@ fn place(rig: &Rig, shop: &Shop, number: usize) -> impl Future<Output = usize> +
     }
 }
 
-/// Body and `Location` of each answer must name a row of its order.
+/// Body and `Location` of each response must name a row of its order.
 fn count(rig: &Rig, shop: &Shop) -> Tally {
     let rows = shop.database.sql("SELECT reference, id FROM orders");
     let (mut tally, histories) = (Tally::default(), rig.clients.histories());
@@ -262,8 +262,8 @@ impl Site {
             let request = Request::post(path).header("Authorization", "nobody");
             let request = request.key(format!("{}{path}", self.faults)).json("{}");
             until("the shop to redirect or refuse a wrong path", async || {
-                let answer = send(self.rig.fleet.gateway(name).address(), &request).await.ok()?;
-                matches!(answer.status, 301 | 307 | 404).then_some(())
+                let response = send(self.rig.fleet.gateway(name).address(), &request).await.ok()?;
+                matches!(response.status, 301 | 307 | 404).then_some(())
             })
             .await;
         }
@@ -291,7 +291,7 @@ impl Site {
                 Some(shop.times_logged(COMMIT_REFUSED) + shop.database_proxy.cuts())
             }
             Fault::LoseCommitReply => Some(shop.database_proxy.cuts()),
-            Fault::LoseAnswer => Some(self.shop_proxy.cuts()),
+            Fault::LoseResponse => Some(self.shop_proxy.cuts()),
             Fault::Throttle => Some(self.throttled()),
             Fault::Maintenance => Some(self.maintenance_page.runs()),
             Fault::KillShop
@@ -313,7 +313,7 @@ impl Site {
             | Fault::BreakTransactions
             | Fault::EmptyStore
             | Fault::LoseCommitReply
-            | Fault::LoseAnswer
+            | Fault::LoseResponse
             | Fault::CrashDatabase
             | Fault::WrongPaths => {}
         }
@@ -333,7 +333,7 @@ impl Site {
             Fault::BreakTransactions => shop.database.break_transactions(),
             Fault::EmptyStore => self.store.empty(),
             Fault::LoseCommitReply => shop.database_proxy.arm(cut(Toward::Client, "COMMIT")),
-            Fault::LoseAnswer => self.shop_proxy.arm(cut(Toward::Client, "POST /orders")),
+            Fault::LoseResponse => self.shop_proxy.arm(cut(Toward::Client, "POST /orders")),
             Fault::CrashDatabase => shop.database.crash().await,
             Fault::FailCommits if shop.database.engine == Engine::MariaDb => {
                 shop.database_proxy.arm(cut(Toward::Server, "COMMIT"));

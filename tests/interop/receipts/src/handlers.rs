@@ -18,10 +18,10 @@ async fn runs_after_refusals(shop: &Shop, handler: &str) -> Result<(), String> {
     shop.set_busy(true);
     let throttled = order(1).await;
     shop.set_busy(false);
-    let answers =
+    let responses =
         [throttled?, order(-1).await?, order(1000).await?, order(1).await?, order(1).await?];
-    let seen = answers.each_ref().map(|one| (one.status, one.headers.has(RECEIPT)));
-    let [.., first, found] = answers.each_ref().map(|one| one.header("Location"));
+    let seen = responses.each_ref().map(|one| (one.status, one.headers.has(RECEIPT)));
+    let [.., first, found] = responses.each_ref().map(|one| one.header("Location"));
     match (seen, shop.effects(&reference)) {
         ([(429, false), (400 | 422, false), (409, false), (201, true), (201, true)], 1)
             if first.is_some() && found == first =>

@@ -1,10 +1,10 @@
-//! An example's jobs: erasing a caller's answers, and deleting old receipts.
+//! An example's jobs: erasing a caller's responses, and deleting old receipts.
 
 use crate::database::Engine;
 use crate::orders::{RECEIPT, forwarded, receipt_id};
 use crate::shop::Shop;
 
-/// The caller's answers must go, and their orders must stay done. A caller with a similar name keeps all.
+/// The caller's responses must go, and their orders must stay done. A caller with a similar name keeps all.
 pub(crate) async fn erase(shop: &Shop) -> Result<String, String> {
     let handlers = shop.example.handlers();
     let mut orders = Vec::new();

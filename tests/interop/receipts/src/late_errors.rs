@@ -20,7 +20,7 @@ enum Case {
     AxiosAfterCommit,
     /// The same inside the transaction, which is rolled back with or without a receipt.
     AxiosBeforeCommit,
-    /// nginx gives up on a slow answer, and shows a maintenance page with 503 and `Retry-After`.
+    /// nginx gives up on a slow response, and shows a maintenance page with 503 and `Retry-After`.
     NginxErrorPage,
 }
 
@@ -66,8 +66,8 @@ async fn run_case(shop: &Shop, case: Case, has_receipts: bool) -> (Vec<u16>, usi
     let request = orders::request("returns", "alice", &reference, &order);
     let mut statuses = Vec::new();
     for _ in 0..TRIES {
-        let answer = patiently("an answer", send(gateway.address(), &request)).await;
-        statuses.push(answer.expect("the gateway answers").status);
+        let response = patiently("an answer", send(gateway.address(), &request)).await;
+        statuses.push(response.expect("the gateway answers").status);
     }
     // The lock waits for the transactions that are still open.
     let rows = format!("SELECT id FROM orders WHERE reference = '{reference}' LOCK IN SHARE MODE");

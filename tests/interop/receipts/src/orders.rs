@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 pub(crate) const RECEIPT: &str = "Idempotency-Receipt";
 
 /// The short lease lets a killed gateway's orders go on soon. The route also covers paths without a handler. The
-/// 302 of a maintenance page must not become an order's answer.
+/// 302 of a maintenance page must not become an order's response.
 pub(crate) fn policy(shop: SocketAddr, has_receipts: bool) -> String {
     format!(
         r#"[upstream.shop]

@@ -24,7 +24,7 @@ use oncegate_test_support::process::{Process, Signal};
 use oncegate_test_support::proxy::FaultProxy;
 use oncegate_test_support::sources::repository;
 use oncegate_test_support::wait::{patiently, until};
-use oncegate_test_support::{Answer, Connection, Port, Request};
+use oncegate_test_support::{Connection, Port, Request, Response};
 
 use crate::database::{Database, Engine, Isolation, output};
 
@@ -154,9 +154,9 @@ impl Shop {
     }
 
     /// Sends a request to the shop itself.
-    pub(crate) async fn ask(&self, request: &Request) -> Result<Answer, String> {
-        let answer = patiently("the shop's answer", send(self.address(), request)).await;
-        answer.map_err(|error| format!("{}: {error}", request.target()))
+    pub(crate) async fn ask(&self, request: &Request) -> Result<Response, String> {
+        let response = patiently("the shop's answer", send(self.address(), request)).await;
+        response.map_err(|error| format!("{}: {error}", request.target()))
     }
 
     /// The number of rows with this reference.

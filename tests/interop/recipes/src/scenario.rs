@@ -19,15 +19,15 @@ use crate::journal::{Fault, Planned};
 use crate::stage::Stage;
 
 /// How long the first request is held after its duplicate has left the client. Nothing signals that a
-/// request waits in the gateway. One that comes later must get the same answer, so no result depends on this.
+/// request waits in the gateway. One that comes later must get the same response, so no result depends on this.
 const DUPLICATE_PAUSE: Duration = Duration::from_millis(400);
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Scenario<'a> {
     /// Results and executions are the same with and without the gateway.
     Ordinary,
-    /// The connection breaks after the work. The retry gets the answer.
-    LostAnswer,
+    /// The connection breaks after the work. The retry gets the response.
+    LostResponse,
     /// The upstream refuses once. The retry runs.
     Overloaded,
     /// The upstream dies before the work. See [`AfterCrash`].
@@ -50,7 +50,7 @@ impl<'a> Scenario<'a> {
         let deliberate = if case.derived { Self::DoUndoDo } else { Self::Repeat };
         let usual = [
             Self::Ordinary,
-            Self::LostAnswer,
+            Self::LostResponse,
             Self::Overloaded,
             Self::Duplicate,
             deliberate,
@@ -64,7 +64,7 @@ impl<'a> Scenario<'a> {
     pub(crate) fn name(self) -> &'a str {
         match self {
             Self::Ordinary => "ordinary",
-            Self::LostAnswer => "lost-answer",
+            Self::LostResponse => "lost-answer",
             Self::Overloaded => "overloaded",
             Self::CrashBefore => "crash-before",
             Self::CrashAfter => "crash-after",
@@ -79,7 +79,7 @@ impl<'a> Scenario<'a> {
         let item = self.name();
         match self {
             Self::Ordinary => ordinary(stage).await,
-            Self::LostAnswer => lost_answer(stage, item).await,
+            Self::LostResponse => lost_response(stage, item).await,
             Self::Overloaded => overloaded(stage, item).await,
             Self::CrashBefore => crash(stage, item, Fault::StopBefore).await,
             Self::CrashAfter => crash(stage, item, Fault::HoldAfter).await,
@@ -110,7 +110,7 @@ async fn ordinary(stage: &Stage<'_>) -> Score {
     score.sees(direct.is_ok() && direct == guarded, differs).sees(!needed.is_empty(), "nothing ran")
 }
 
-async fn lost_answer(stage: &Stage<'_>, item: &str) -> Score {
+async fn lost_response(stage: &Stage<'_>, item: &str) -> Score {
     let planned = stage.place.journal.plan(item, Fault::HoldAfter);
     let outcome = during(stage, item, &planned, async {
         stage.network.end_all(How::Reset);

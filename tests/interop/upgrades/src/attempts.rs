@@ -7,7 +7,7 @@ use aws_lc_rs::digest::{Context, SHA256};
 use futures::StreamExt as _;
 use oncegate_test_support::service::Service;
 use oncegate_test_support::wait::{patiently, until};
-use oncegate_test_support::{Answer, Connection, Gateway};
+use oncegate_test_support::{Connection, Gateway, Response};
 use serde_json::Value;
 
 use crate::kinds::{Kind, OPERATION, hex};
@@ -101,8 +101,8 @@ pub(crate) async fn whole(
             outcomes.insert(Step::During, attempt(service, kind, two, &kind.request).await);
             let before = service.runs(&kind.operation);
             drop(hold);
-            let answer = first.await;
-            outcome(kind, &answer, 1 + service.runs(&kind.operation) - before)
+            let response = first.await;
+            outcome(kind, &response, 1 + service.runs(&kind.operation) - before)
         }
     };
     outcomes.insert(Step::First, first);
@@ -132,10 +132,10 @@ async fn look_ups(service: &Service, kind: &Kind, gateway: &Gateway) -> Outcomes
     let mut outcomes = Outcomes::new();
     outcomes.insert(Step::Retry, attempt(service, kind, gateway, &kind.request).await);
     if let Some(search) = &kind.find {
-        let answer = send(gateway.admin_address(), &with_token(gateway, search).await).await;
-        let found: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+        let response = send(gateway.admin_address(), &with_token(gateway, search).await).await;
+        let found: Value = serde_json::from_slice(&response.body).unwrap_or_default();
         let state = found["record"]["state"].as_str().unwrap_or("no record");
-        outcomes.insert(Step::Find, format!("{} {state}", answer.status));
+        outcomes.insert(Step::Find, format!("{} {state}", response.status));
     }
     if let Some(varied) = &kind.varied {
         outcomes.insert(Step::Varied, attempt(service, kind, gateway, varied).await);
@@ -154,47 +154,47 @@ async fn until_expired(kind: &Kind, gateway: &Gateway) {
 
 async fn attempt(service: &Service, kind: &Kind, gateway: &Gateway, request: &[u8]) -> String {
     let before = service.runs(&kind.operation);
-    let answer = send(gateway.address(), request).await;
-    outcome(kind, &answer, service.runs(&kind.operation) - before)
+    let response = send(gateway.address(), request).await;
+    outcome(kind, &response, service.runs(&kind.operation) - before)
 }
 
-async fn send(address: SocketAddr, request: &[u8]) -> Answer {
+async fn send(address: SocketAddr, request: &[u8]) -> Response {
     patiently("an answer", async {
         let mut connection = Connection::to(address).await;
         // A gateway may reject a request before it has read the body, so only the response counts.
         let sent = connection.send_bytes(request).await;
-        let answer = connection.answer("POST").await;
-        answer.unwrap_or_else(|error| panic!("no answer: {error} (sent: {sent:?})"))
+        let response = connection.response("POST").await;
+        response.unwrap_or_else(|error| panic!("no answer: {error} (sent: {sent:?})"))
     })
     .await
 }
 
-fn outcome(kind: &Kind, answer: &Answer, runs: usize) -> String {
-    let mut words = vec![answer.status.to_string()];
-    if answer.header("Content-Type") == Some("application/problem+json") {
-        let problem = answer.problem();
+fn outcome(kind: &Kind, response: &Response, runs: usize) -> String {
+    let mut words = vec![response.status.to_string()];
+    if response.header("Content-Type") == Some("application/problem+json") {
+        let problem = response.problem();
         words.extend([problem.code, problem.retry]);
     } else {
-        words.push(answer.outcome().unwrap_or("unguarded").to_owned());
-        if answer.header(OPERATION).is_none() && answer.body.is_empty() {
+        words.push(response.outcome().unwrap_or("unguarded").to_owned());
+        if response.header(OPERATION).is_none() && response.body.is_empty() {
             words.push(STATUS_ONLY.to_owned());
-        } else if answer.header(OPERATION) != Some(&kind.operation) {
+        } else if response.header(OPERATION) != Some(&kind.operation) {
             words.push("of another operation".to_owned());
         } else if runs == 0 {
-            words.push(content(answer));
+            words.push(content(response));
         }
     }
     words.extend(std::iter::repeat_n(EXECUTED.to_owned(), runs));
     words.join(" ")
 }
 
-/// A short digest of what the upstream has put into an answer.
-fn content(answer: &Answer) -> String {
+/// A short digest of what the upstream has put into a response.
+fn content(response: &Response) -> String {
     let mut digest = Context::new(&SHA256);
     for name in ["Content-Type", "Content-Encoding", "Location", "Link"] {
-        digest.update(&answer.headers.all(name).join(&b'\n'));
+        digest.update(&response.headers.all(name).join(&b'\n'));
         digest.update(b"\0");
     }
-    digest.update(&answer.body);
+    digest.update(&response.body);
     format!("#{}", hex(&digest.finish().as_ref()[..3]))
 }

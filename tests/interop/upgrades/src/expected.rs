@@ -93,7 +93,7 @@ impl Expected {
             if outcome == owed || is_missed || (is_another && outcome.ends_with(EXECUTED)) {
                 continue;
             }
-            // The release runs the varied retry too. After that, the answer of either execution is right.
+            // The release runs the varied retry too. After that, the response of either execution is right.
             let ran_varied = |outcomes: &Outcomes| {
                 outcomes.get(&Step::Varied).is_some_and(|outcome| outcome.ends_with(EXECUTED))
             };

@@ -14,7 +14,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use oncegate_test_support::issuer::Issuer;
 use oncegate_test_support::live::{Reader, Version};
 use oncegate_test_support::receipts::{self, Shop, receipt_of};
-use oncegate_test_support::{Answer, Connection, Gateway, Reply, Request, StoreKind, Upstream};
+use oncegate_test_support::{Connection, Gateway, Reply, Request, Response, StoreKind, Upstream};
 use tempfile::TempDir;
 
 use self::cases::{Case, FEATURES, cases};
@@ -134,7 +134,7 @@ impl Scene {
         let shop_server = Upstream::start().await;
         let shop = Shop::behind(&shop_server);
         // The number of an order would depend on the rounds before it.
-        shop.answer_with(|_| Reply::status(201).json("{}"));
+        shop.respond_with(|_| Reply::status(201).json("{}"));
         let issuer = Issuer::new("features");
 
         let policy = tempfile::tempdir().expect("a temporary directory can be made");
@@ -245,12 +245,12 @@ fn receipts_file(setup: Setup) -> String {
     format!("{}.receipts", setup.name)
 }
 
-async fn send(gateway: &Gateway, case: &Case) -> Answer {
+async fn send(gateway: &Gateway, case: &Case) -> Response {
     Reader::open(Version::Http1, gateway.address(), &case.request).await.finish().await
 }
 
 /// Such as `200 replayed #1f09a3 trailer X-Sum: the-sum`.
-fn summary(case: &Case, response: &Answer) -> String {
+fn summary(case: &Case, response: &Response) -> String {
     let mut words = vec![response.status.to_string()];
     if response.header("Content-Type") == Some("application/problem+json") {
         words.push(response.problem().code);

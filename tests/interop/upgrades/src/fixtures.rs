@@ -1,7 +1,7 @@
 //! Fixtures: stores that a release has written, so that a test needs neither git nor the release's
 //! program.
 //!
-//! `VERSION/owed.txt` has the release's own answers. `VERSION/stores.tar.xz` has the policy, the bytes of
+//! `VERSION/owed.txt` has the release's own responses. `VERSION/stores.tar.xz` has the policy, the bytes of
 //! every request, and the stores. Later changes to `kinds.txt` or `policy/` touch neither.
 
 use std::fs;

@@ -144,7 +144,7 @@ impl Site {
     }
 
     fn launch(&self, name: &str, rules: Rules) -> Launch {
-        // No time limit may decide an answer: these are debug builds, maybe on a busy machine.
+        // No time limit may decide a response: these are debug builds, maybe on a busy machine.
         let mut settings = format!(
             "[upstream.api]\nendpoints = [{:?}]\ntimeout = \"5m\"\n\n\
              [plugin_limits]\nwall_time = \"10s\"\ncompile_time = \"10m\"\n\n[secrets]\n",

@@ -7,7 +7,7 @@ mod version;
 use std::path::{Path, PathBuf};
 
 use oncegate_test_support::gateway::Refusal;
-use oncegate_test_support::{Answer, Request};
+use oncegate_test_support::{Request, Response};
 
 use self::traffic::{Application, WITH_JWT};
 use self::version::{Version, examples, recipes};
@@ -71,9 +71,9 @@ async fn upgrade(release: &Release, way: Way, name: &str) -> Result<(), String> 
     let requests = application.requests(name);
     let policy = deploy(old, way, name, home, &application)?;
     let (old_file, old_text) = (policy.clone(), read(&policy));
-    let answers = serve(old, &policy, home, &requests).await?;
-    if let Some(answer) = answers.iter().find(|answer| answer.outcome() != Some("fresh")) {
-        return Err(format!("the release does not guard the request of traffic.rs: {answer:?}"));
+    let responses = serve(old, &policy, home, &requests).await?;
+    if let Some(response) = responses.iter().find(|response| response.outcome() != Some("fresh")) {
+        return Err(format!("the release does not guard the request of traffic.rs: {response:?}"));
     }
 
     let folder = match way {
@@ -94,12 +94,12 @@ async fn upgrade(release: &Release, way: Way, name: &str) -> Result<(), String> 
 
     let kind = format!("shipped {name}");
     let is_status_only = is_listed(&corrections(release), Correction::StatusOnly, &kind);
-    let differs = |(first, retry): &(&Answer, &Answer)| {
+    let differs = |(first, retry): &(&Response, &Response)| {
         let has_body =
             if is_status_only { retry.body.is_empty() } else { retry.body == first.body };
         retry.outcome() != Some("replayed") || retry.status != first.status || !has_body
     };
-    let different = answers.iter().zip(&retries).find(differs);
+    let different = responses.iter().zip(&retries).find(differs);
     if let Some((_, retry)) = different {
         return Err(format!("answers {}", retry.status));
     }
@@ -144,7 +144,7 @@ async fn serve(
     policy: &Path,
     working_directory: &Path,
     requests: &[Request],
-) -> Result<Vec<Answer>, String> {
+) -> Result<Vec<Response>, String> {
     let launch = version.launch().config_directory(policy).working_directory(working_directory);
     let gateway = launch.try_start().await.map_err(|Refusal { log, .. }| {
         match log.contains("a retry of an earlier key would run again") {
@@ -152,10 +152,10 @@ async fn serve(
             false => format!("{} does not start: {log}", version.name()),
         }
     })?;
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for request in requests {
-        answers.push(gateway.send(request.clone()).await);
+        responses.push(gateway.send(request.clone()).await);
     }
     stop(gateway).await;
-    Ok(answers)
+    Ok(responses)
 }

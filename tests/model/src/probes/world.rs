@@ -228,7 +228,7 @@ impl World {
             Step::HangUp => is_waiting.then_some(Self { owner: Owner::Gone { at: now }, ..self }),
             Step::Finish => matches!(self.owner, Owner::Gone { .. }).then(|| {
                 let ending =
-                    Ending::Unknown { reason: UnknownReason::UpstreamTimeout, answer: None };
+                    Ending::Unknown { reason: UnknownReason::UpstreamTimeout, response: None };
                 self.apply(Event::Finish(Finish {
                     claim,
                     fingerprint,
@@ -333,7 +333,7 @@ impl World {
                 } else {
                     UnknownReason::UpstreamTimeout
                 };
-                State::Unknown { at: time(at), reason, answer: None }
+                State::Unknown { at: time(at), reason, response: None }
             }
             Stored::Freed => return None,
         };

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use oncegate_core::{
-    self as core, Answer, Claim, Event, Fence, Fingerprint, Finish, OnUnknown, OwnerToken, Phases,
-    Record, Release, Reserve, ReserveVerdict, State, Timestamp, UnknownReason, Verdict, transition,
+    self as core, Claim, Event, Fence, Fingerprint, Finish, OnUnknown, OwnerToken, Phases, Record,
+    Release, Reserve, ReserveVerdict, State, StoredResponse, Timestamp, UnknownReason, Verdict,
+    transition,
 };
 
 /// The store's clock stands still. A lease has ended if it reaches no further.
@@ -73,10 +74,10 @@ impl Store {
             Event::Finish(Finish { claim, fingerprint, ending, retention: LONG, refuse_for })
         };
         self.apply(&match ending {
-            Ending::Completed => finish(core::Ending::Completed(answer().into())),
+            Ending::Completed => finish(core::Ending::Completed(response().into())),
             Ending::Unknown => finish(core::Ending::Unknown {
                 reason: UnknownReason::ConnectionLost,
-                answer: None,
+                response: None,
             }),
             Ending::Released => Event::Release(Release { owner: claim.owner, fence: None }),
         });
@@ -92,8 +93,8 @@ impl Store {
             state: match kind {
                 Kind::Running => State::Dispatched { lease_until: NOW.after(LONG) },
                 Kind::LeaseOver => State::Dispatched { lease_until: NOW },
-                Kind::Unknown(reason) => State::Unknown { at: NOW, reason, answer: None },
-                Kind::Completed => State::Completed { at: NOW, answer: answer() },
+                Kind::Unknown(reason) => State::Unknown { at: NOW, reason, response: None },
+                Kind::Completed => State::Completed { at: NOW, response: response() },
             },
         });
         let (next, verdict) = transition(NOW, before.as_ref(), event);
@@ -122,6 +123,6 @@ fn fingerprint(is_other: bool) -> Fingerprint {
     Fingerprint { version: 1, digest: [u8::from(is_other); 32] }
 }
 
-fn answer() -> Answer {
-    Answer { status: 201, headers: Vec::new(), body: Vec::new() }
+fn response() -> StoredResponse {
+    StoredResponse { status: 201, headers: Vec::new(), body: Vec::new() }
 }

@@ -150,7 +150,7 @@ impl Store for Redis {
 
     fn drop_reply(&mut self) -> bool {
         let (Self::Standalone(_, Some(wire)) | Self::Sharded(_, wire)) = self else { return false };
-        wire.lose_next_answer();
+        wire.lose_next_response();
         true
     }
 

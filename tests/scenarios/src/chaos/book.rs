@@ -17,10 +17,10 @@ use super::policy::{Operation, UPSTREAM_TIMEOUT};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fate {
     /// Commits at once, and answers after this time.
-    Answers(Duration),
+    Responses(Duration),
     /// 503 with `Retry-After`, and no execution.
     Refuses,
-    /// Gives no usable answer. With a `lag`, it commits so long after the gateway has gone; without, never.
+    /// Gives no usable response. With a `lag`, it commits so long after the gateway has gone; without, never.
     Fails { how: Failure, lag: Option<Duration> },
 }
 
@@ -143,15 +143,15 @@ impl Book {
             entry.was_receipt_found = true;
             self.journal.note(format_args!("order {order}: receipt found, for #{gateway}"));
             // A twin waits for the commit.
-            return Fate::Answers(entry.executions[0].commits.saturating_sub(arrived));
+            return Fate::Responses(entry.executions[0].commits.saturating_sub(arrived));
         }
         let fate = if entry.key.replace(key).is_some() {
-            Fate::Answers(Duration::ZERO)
+            Fate::Responses(Duration::ZERO)
         } else {
             entry.fate
         };
         let (commits, lag) = match fate {
-            Fate::Answers(_) => (arrived, None),
+            Fate::Responses(_) => (arrived, None),
             Fate::Refuses | Fate::Fails { lag: None, .. } => {
                 self.journal.note(format_args!("order {order}: not executed, for #{gateway}"));
                 return fate;

@@ -1,4 +1,4 @@
-//! The orders of a run. A client repeats each a little later, as if it had missed the answer.
+//! The orders of a run. A client repeats each a little later, as if it had missed the response.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,7 +33,7 @@ pub(super) fn retries() -> Retries {
 
 /// Places one good order with a receipt. Before it, the gateways would send no request again.
 pub(super) async fn introduce_receipts(rig: &Rig, book: &Book) {
-    let number = book.add(Operation::Receipts, Fate::Answers(Duration::ZERO));
+    let number = book.add(Operation::Receipts, Fate::Responses(Duration::ZERO));
     let path = format!("/{}", Operation::Receipts);
     rig.clients.place(&Order::new(number, &path, "account-0", Some(number))).await;
     for name in NAMES {
@@ -60,7 +60,7 @@ pub(super) async fn place_orders(
             // Do, undo, do again, with double clicks. Only the undo may let the order run again. So the caller
             // does nothing else, and the undo has a key of its own: a late copy of it is no further write.
             let (caller, undo) =
-                (format!("user-{number}"), book.add(route, Fate::Answers(Duration::ZERO)));
+                (format!("user-{number}"), book.add(route, Fate::Responses(Duration::ZERO)));
             let order = Order::new(number, &path, &caller, None);
             orders.spawn(async move {
                 clients.place_twins(&order).await;
@@ -87,8 +87,8 @@ pub(super) async fn place_orders(
 /// "never happened" is most easily believed too soon.
 fn fate(random: &mut StdRng) -> Fate {
     let how = match random.random_range(0..20) {
-        0..6 => return Fate::Answers(Duration::ZERO),
-        6..9 => return Fate::Answers(Duration::from_millis(random.random_range(0..2_500))),
+        0..6 => return Fate::Responses(Duration::ZERO),
+        6..9 => return Fate::Responses(Duration::from_millis(random.random_range(0..2_500))),
         9 => return Fate::Refuses,
         10..13 => Failure::Closes,
         13..15 => Failure::TimesOut,

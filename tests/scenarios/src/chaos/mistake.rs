@@ -7,7 +7,7 @@ use std::fmt;
 pub enum Mistake {
     /// `probe.after` is shorter than the upstream may take to commit. Orders run twice.
     ShortAfter,
-    /// The export lacks the executions that gave no answer. Orders run twice.
+    /// The export lacks the executions that gave no response. Orders run twice.
     ShortExport,
     /// The export has requests that arrived and were not executed. Orders are lost.
     PaddedExport,

@@ -45,7 +45,7 @@ impl Operator {
     }
 
     /// Returns only with an error. A command that fails or refuses is none: its gateway may be dead. If
-    /// none ever works, orders stay without a final answer.
+    /// none ever works, orders stay without a final response.
     pub(super) async fn keep_reconciling(&self, mut random: StdRng) -> Result<()> {
         for operation in ROUND.into_iter().cycle() {
             sleep(Duration::from_millis(random.random_range(500..3_000))).await;
@@ -73,7 +73,7 @@ impl Operator {
             Some(Mistake::ShortExport) => entry.executions.iter().any(|it| it.lag.is_none()),
             Some(Mistake::PaddedExport) => match entry.fate {
                 Fate::Fails { .. } => entry.key.is_some(),
-                Fate::Answers(_) | Fate::Refuses => entry.is_committed(now),
+                Fate::Responses(_) | Fate::Refuses => entry.is_committed(now),
             },
         };
         let entries = self.book.entries().into_iter();

@@ -19,7 +19,7 @@ pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 pub enum Operation {
     /// No probe: only the operator.
     Plain,
-    /// Retries, and the gateways that saw the key. A retry gets the probe's answer.
+    /// Retries, and the gateways that saw the key. A retry gets the probe's response.
     Probed,
     /// With `keep_key` and `two_phase`: any gateway.
     Kept,
@@ -62,11 +62,11 @@ impl Revision {
 
 pub(super) fn policy(upstream_url: &str, revision: Revision, mistake: Option<Mistake>) -> Policy {
     let after = if mistake == Some(Mistake::ShortAfter) { Duration::ZERO } else { AFTER };
-    let with_probe = |route: Route, answer: &str| {
+    let with_probe = |route: Route, response: &str| {
         let Some(tries) = revision.tries else { return route };
         let probe = format!(
             "{{ path = \"/probe/{}/{{scope}}/{{key}}\", completed = {{ status = [200] }}, \
-             never_happened = {{ status = [404] }}, answer = {answer:?}, tries = {tries}, \
+             never_happened = {{ status = [404] }}, answer = {response:?}, tries = {tries}, \
              pause = \"300ms\", after = {}, timeout = {} }}",
             revision.number,
             toml(after),

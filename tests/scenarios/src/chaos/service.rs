@@ -28,9 +28,9 @@ impl Service {
             let reply = match request.path().strip_prefix("/probe/") {
                 Some(question) => {
                     let delay = probe_delay(&mut random.lock());
-                    answer_probe(&shared, question, delay)
+                    respond_to_probe(&shared, question, delay)
                 }
-                None => answer_order(&shared, request),
+                None => respond_to_order(&shared, request),
             };
             reply.unwrap_or_else(|| panic!("no client or policy makes this request: {request:?}"))
         });
@@ -53,14 +53,14 @@ impl Service {
     }
 }
 
-fn answer_order(book: &Book, request: &Execution) -> Option<Reply> {
+fn respond_to_order(book: &Book, request: &Execution) -> Option<Reply> {
     let (order, key, receipt) =
         (number_in(&request.body), request.bare_key().to_owned(), receipt_of(request));
     let gateway = request.headers.one(GATEWAY)?.parse().ok()?;
     let sent = Duration::from_millis(request.headers.one(SENT)?.parse().ok()?);
-    let answer = receipt.iter().fold(success(201, order), |reply, it| reply.header(HEADER, it));
+    let response = receipt.iter().fold(success(201, order), |reply, it| reply.header(HEADER, it));
     Some(match book.arrive(Arrival { order, gateway, sent, key, receipt }) {
-        Fate::Answers(delay) => delayed(answer, delay),
+        Fate::Responses(delay) => delayed(response, delay),
         Fate::Refuses => Reply::status(503).header("Retry-After", "1"),
         Fate::Fails { how: Failure::Closes, .. } => Reply::nothing(End::Close),
         Fate::Fails { how: Failure::TimesOut, .. } => Reply::status(504),
@@ -70,9 +70,9 @@ fn answer_order(book: &Book, request: &Execution) -> Option<Reply> {
     })
 }
 
-/// The question is `REVISION/CALLER/KEY`. The key is looked up before the delay, so the answer may be
+/// The question is `REVISION/CALLER/KEY`. The key is looked up before the delay, so the response may be
 /// outdated when it arrives.
-fn answer_probe(book: &Book, question: &str, delay: Duration) -> Option<Reply> {
+fn respond_to_probe(book: &Book, question: &str, delay: Duration) -> Option<Reply> {
     let [revision, _caller, key] = question.split('/').collect::<Vec<_>>()[..] else { return None };
     // A derived key has a colon, which a path encodes.
     let key = key.replace("%3A", ":");

@@ -143,11 +143,11 @@ impl Service {
                 std::future::pending::<()>().await;
             }
             let body = format!("{{\"order\":{order},\"receipt\":{received}}}");
-            let answer = format!(
+            let response = format!(
                 "HTTP/1.1 201 Created\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
                 body.len()
             );
-            wire.stream.write_all(answer.as_bytes()).await?;
+            wire.stream.write_all(response.as_bytes()).await?;
         }
         Ok(())
     }

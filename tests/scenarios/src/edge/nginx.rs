@@ -82,6 +82,6 @@ async fn first_status(server: SocketAddr, case: &Case) -> io::Result<Option<u16>
     let mut client = Connection::try_to(server).await?;
     // A server may refuse and close before everything is sent.
     let _ = client.send_bytes(&case.bytes(&format!("/files/{}", case.line))).await;
-    let answer = tokio::time::timeout(TIMEOUT, client.answer("GET")).await;
-    Ok(answer.ok().and_then(Result::ok).map(|answer| answer.status))
+    let response = tokio::time::timeout(TIMEOUT, client.response("GET")).await;
+    Ok(response.ok().and_then(Result::ok).map(|response| response.status))
 }

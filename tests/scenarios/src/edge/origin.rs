@@ -134,8 +134,8 @@ async fn serve(
         let line = read.as_ref().ok().map(|read| read.line.clone());
         asked.lock().push(read);
         let Some(line) = line else { return Ok(()) };
-        let answer = format!("HTTP/1.1 200 OK\r\nX-Saw: {line}\r\nContent-Length: 0\r\n\r\n");
-        stream.write_all(answer.as_bytes()).await?;
+        let response = format!("HTTP/1.1 200 OK\r\nX-Saw: {line}\r\nContent-Length: 0\r\n\r\n");
+        stream.write_all(response.as_bytes()).await?;
     }
 }
 

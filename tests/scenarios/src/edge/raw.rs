@@ -8,9 +8,9 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use oncegate_test_support::answer::Answer;
 use oncegate_test_support::http1::{Connection, Request};
 use oncegate_test_support::policy::{Policy, Route};
+use oncegate_test_support::response::Response;
 use oncegate_test_support::{Gateway, Store, StoreKind};
 
 use super::corpus::{Case, Expected};
@@ -179,22 +179,22 @@ async fn send(
     let mut statuses = Vec::new();
     for _ in 0..expected.len().max(usize::from(case.leaves)) {
         match read(&mut client).await {
-            Ok(answer) => statuses.push(answer.status),
+            Ok(response) => statuses.push(response.status),
             Err(_) => break,
         }
     }
     let closed = case.leaves || expected.last() == Some(&Expected::Refused(400));
-    own_answer(gateway, client, after, closed).await.map(|()| statuses)
+    own_response(gateway, client, after, closed).await.map(|()| statuses)
 }
 
-async fn read(client: &mut Connection) -> io::Result<Answer> {
-    // No answer here has a body that depends on the method.
-    let answer = tokio::time::timeout(TIMEOUT, client.answer("GET")).await;
-    answer.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+async fn read(client: &mut Connection) -> io::Result<Response> {
+    // No response here has a body that depends on the method.
+    let response = tokio::time::timeout(TIMEOUT, client.response("GET")).await;
+    response.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }
 
 /// Sends a harmless request on the same connection, or on a new one if that was closed.
-async fn own_answer(
+async fn own_response(
     gateway: SocketAddr,
     mut client: Connection,
     target: &str,
@@ -202,11 +202,11 @@ async fn own_answer(
 ) -> Result<(), String> {
     let request = Request::get(target);
     let sent = client.send(&request).await;
-    let answer = match read(&mut client).await {
+    let response = match read(&mut client).await {
         Ok(_) if sent.is_ok() && must_be_closed => {
             return Err("the connection went on after a refusal".to_owned());
         }
-        Ok(answer) => answer,
+        Ok(response) => response,
         Err(error) if error.kind() == io::ErrorKind::TimedOut => {
             return Err("the connection is stuck".to_owned());
         }
@@ -218,9 +218,9 @@ async fn own_answer(
         }
     };
     // Some servers append the HTTP version.
-    match answer.headers.one("X-Saw") {
+    match response.headers.one("X-Saw") {
         Some(saw) if saw.trim_end_matches(" HTTP/1.1") == format!("GET {target}") => Ok(()),
-        saw => Err(format!("the next request was answered {} for {saw:?}", answer.status)),
+        saw => Err(format!("the next request was answered {} for {saw:?}", response.status)),
     }
 }
 

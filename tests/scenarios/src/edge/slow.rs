@@ -167,8 +167,8 @@ impl Slow {
         let mut stream = TcpStream::connect(self.plain.address()).await.expect("connected");
         let request = b"GET /nothing HTTP/1.1\r\nHost: a\r\n\r\n";
         stream.write_all(request).await.expect("sent");
-        let mut answer = [0; 4096];
-        assert!(stream.read(&mut answer).await.expect("an answer") > 0);
+        let mut response = [0; 4096];
+        assert!(stream.read(&mut response).await.expect("an answer") > 0);
         let ended = read_out(&mut stream).await;
         check_disconnect("asks once, and keeps the connection", IDLE, begun, ended)
     }

@@ -4,7 +4,7 @@
 //! A test may print what it observed, and these duplicates and stuck keys are summed:
 //!
 //! ```text
-//! observed C3.finish: executions=1 duplicates=0 stuck=0; every byte of the answer cut
+//! observed C3.finish: executions=1 duplicates=0 stuck=0; every byte of the response cut
 //! ```
 
 pub mod observed;

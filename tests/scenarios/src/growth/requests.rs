@@ -29,21 +29,21 @@ pub(super) async fn comparing(bytes: usize) -> f64 {
 
 /// The gateway's memory while this many clients request a large replay and do not read it.
 pub(super) async fn unread_replays(clients: usize) -> f64 {
-    const ANSWER: usize = 16 << 20;
+    const RESPONSE: usize = 16 << 20;
     let upstream = Upstream::start().await;
     let store = Store::start(StoreKind::Embedded);
     let route = Route::guarded(OPERATION, PAYMENTS).set("max_answer", "\"32MiB\"");
     let policy = Policy::with(&upstream).route(route);
     let policy = policy.section("[overload]\nanswer_memory = \"64MiB\"\n");
     let gateway = Launch::new(&store, policy).start().await;
-    upstream.next(Reply::status(201).body(vec![b'x'; ANSWER]));
+    upstream.next(Reply::status(201).body(vec![b'x'; RESPONSE]));
     gateway.send(payment(KEY)).await.is_fresh(201);
     let before = gateway.memory_bytes();
     let mut unread = Vec::new();
     for _ in 0..clients {
         let mut connection = Connection::to(gateway.address()).await;
         connection.send(&payment(KEY)).await.expect("sent");
-        connection.answer_head("POST").await.expect("an answer");
+        connection.response_head("POST").await.expect("an answer");
         unread.push(connection);
     }
     gateway.memory_bytes().saturating_sub(before).max(NOISE_BYTES) as f64

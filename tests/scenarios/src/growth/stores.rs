@@ -32,7 +32,7 @@ pub(super) async fn memory_of_the_ledger(hours: usize) -> f64 {
     let gateway = Gateway::start(&store, Policy::payments(&upstream)).await;
     fill_ledger(&store, hours, 500);
     let before = gateway.memory_peak_bytes();
-    let answer = gateway.ask(&format!("/ledger?hours={hours}")).await;
-    assert_eq!(answer.status, 200, "{answer:?}");
+    let response = gateway.ask(&format!("/ledger?hours={hours}")).await;
+    assert_eq!(response.status, 200, "{response:?}");
     (gateway.memory_peak_bytes() - before).max(NOISE_BYTES) as f64
 }

@@ -151,8 +151,8 @@ pub(super) fn compare_example(
     Ok(())
 }
 
-/// The same for a plugin that knows the answers of an upstream, with the requests that came with it.
-pub(super) fn compare_answers(environment: &BuildEnvironment, name: &str) -> Result<()> {
+/// The same for a plugin that knows the responses of an upstream, with the requests that came with it.
+pub(super) fn compare_responses(environment: &BuildEnvironment, name: &str) -> Result<()> {
     let place = environment.place(name);
     let files = ["order-key.wasm", "requests.jsonl"].map(|file| text(&place.join(file)));
     let said = environment.plugin(name, &["run", "--json", &files[0], &files[1]], 0)?.printed;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use oncegate_test_support::gateway::{Launch, binary};
 use oncegate_test_support::http1::Request;
 use oncegate_test_support::policy::{Policy, Route};
-use oncegate_test_support::{Answer, Gateway, Store, StoreKind, Upstream};
+use oncegate_test_support::{Gateway, Response, Store, StoreKind, Upstream};
 
 use super::environment::text;
 
@@ -19,7 +19,7 @@ pub(super) struct FirstVersion {
     gateway: Gateway,
     upstream: Upstream,
     policy: String,
-    response: Answer,
+    response: Response,
     _store: Store,
 }
 

@@ -168,8 +168,8 @@ impl Effects {
 /// Whether the client sees a success. gRPC and JSON-RPC report errors under the status 200.
 pub(crate) async fn succeeds(gateway: &Gateway, write: &Request) -> bool {
     if !write.headers().one("Content-Type").is_some_and(|kind| kind.starts_with(GRPC)) {
-        let answer = gateway.send(write.clone()).await;
-        return answer.status == 200 && !answer.text().to_lowercase().contains("error");
+        let response = gateway.send(write.clone()).await;
+        return response.status == 200 && !response.text().to_lowercase().contains("error");
     }
     // A listener that has lost `h2c` closes the connection.
     let call = async {
@@ -177,8 +177,8 @@ pub(crate) async fn succeeds(gateway: &Gateway, write: &Request) -> bool {
         stream.set_nodelay(true)?;
         http2::over(gateway.address(), stream, write).await
     };
-    let answer = patiently("an answer to a gRPC call", call).await;
-    answer.is_ok_and(|answer| answer.trailers.one("grpc-status") == Some("0"))
+    let response = patiently("an answer to a gRPC call", call).await;
+    response.is_ok_and(|response| response.trailers.one("grpc-status") == Some("0"))
 }
 
 pub(crate) fn uuid() -> String {

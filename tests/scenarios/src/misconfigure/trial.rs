@@ -201,11 +201,11 @@ async fn check_sound(site: &Site, gateway: &Gateway, earlier: &[Request]) -> Res
 
 /// `None` if the policy is applied.
 async fn reload(gateway: &Gateway) -> Result<Option<Verdict>> {
-    let answer = gateway.admin(&Request::post("/reload").json(r#"{"by":"operator"}"#)).await;
-    match answer.status {
+    let response = gateway.admin(&Request::post("/reload").json(r#"{"by":"operator"}"#)).await;
+    match response.status {
         200 => Ok(None),
-        422 => Ok(Some(Verdict::Refused(answer.text()))),
-        _ => bail!("the reload failed: {}", answer.text()),
+        422 => Ok(Some(Verdict::Refused(response.text()))),
+        _ => bail!("the reload failed: {}", response.text()),
     }
 }
 

@@ -1,6 +1,6 @@
 //! Streams, with both ends in the hands of the test.
 //!
-//! A test takes each [`Call`] from the [`LiveUpstream`] and sends its answer piece by piece. A [`Reader`]
+//! A test takes each [`Call`] from the [`LiveUpstream`] and sends its response piece by piece. A [`Reader`]
 //! is the client, and reads only when it is told to. So the order of events is the order of the test's lines.
 
 mod reader;

@@ -1,4 +1,4 @@
-//! A client that reads an answer piece by piece, and only when the test tells it to.
+//! A client that reads a response piece by piece, and only when the test tells it to.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -10,9 +10,9 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
 use super::Version;
-use crate::answer::Answer;
 use crate::http1::{Connection, Framing, Headers, Request};
 use crate::http2::{build, lines};
+use crate::response::Response;
 use crate::wait::patiently;
 
 /// How long [`Reader::stays_silent`] listens. A slow machine makes that check weaker, and never fails it.
@@ -27,7 +27,7 @@ const CONNECTION_WINDOW: u32 = 16 << 20;
 pub struct Reader {
     transport: Transport,
     /// The head, and the body so far.
-    answer: Option<Answer>,
+    response: Option<Response>,
     /// How much of the body [`Reader::reads`] has checked.
     checked: usize,
 }
@@ -49,7 +49,7 @@ impl Reader {
             Version::Http1 => {
                 let mut connection = Connection::to(peer).await;
                 connection.send(request).await.expect("the request is sent");
-                Self { transport: Transport::Http1(connection), answer: None, checked: 0 }
+                Self { transport: Transport::Http1(connection), response: None, checked: 0 }
             }
             Version::Http2 => {
                 let mut reader = Self::begin_upload(peer, request).await;
@@ -72,7 +72,7 @@ impl Reader {
         let mut sender = sender.ready().await.expect("a new connection takes a stream");
         let (head, upload) = sender.send_request(head, false).expect("the head is sent");
         let transport = Transport::Http2 { upload, head, body: None, _connection: connection };
-        Self { transport, answer: None, checked: 0 }
+        Self { transport, response: None, checked: 0 }
     }
 
     /// Sends a piece of the request's body. The gateway may have refused the request already.
@@ -88,11 +88,11 @@ impl Reader {
     }
 
     /// Waits for the head. The result has the body as far as it was read.
-    pub async fn head(&mut self) -> &Answer {
-        if self.answer.is_none() {
+    pub async fn head(&mut self) -> &Response {
+        if self.response.is_none() {
             patiently("the head of the answer", self.advance()).await.expect("a head");
         }
-        self.answer.as_ref().expect("the head was read")
+        self.response.as_ref().expect("the head was read")
     }
 
     /// Asserts that these bytes come next, and waits for them.
@@ -121,29 +121,29 @@ impl Reader {
     /// Asserts that nothing more arrives for a moment: no head, no piece and no end.
     pub async fn stays_silent(&mut self) {
         let more = tokio::time::timeout(SILENCE, self.advance()).await;
-        let length = self.answer.as_ref().map_or(0, |answer| answer.body.len());
+        let length = self.response.as_ref().map_or(0, |response| response.body.len());
         assert!(more.is_err() && length == self.checked, "{more:?}: {}", self.summary());
     }
 
-    /// Reads to the end, and asserts that the answer is complete.
-    pub async fn finish(mut self) -> Answer {
+    /// Reads to the end, and asserts that the response is complete.
+    pub async fn finish(mut self) -> Response {
         let end = self.read_to_end().await;
         assert!(end.is_ok(), "the answer was broken off ({end:?}): {}", self.summary());
-        self.answer.expect("an answer has a head")
+        self.response.expect("an answer has a head")
     }
 
-    /// Reads to the end, and asserts that the answer was broken off after its head.
-    pub async fn broken(mut self) -> Answer {
+    /// Reads to the end, and asserts that the response was broken off after its head.
+    pub async fn broken(mut self) -> Response {
         self.head().await;
         let end = self.read_to_end().await;
         assert!(end.is_err(), "the answer looks complete: {}", self.summary());
-        self.answer.expect("the head was read")
+        self.response.expect("the head was read")
     }
 
-    /// Reads to the end. Fails if the answer was broken off.
-    pub async fn try_finish(mut self) -> anyhow::Result<Answer> {
+    /// Reads to the end. Fails if the response was broken off.
+    pub async fn try_finish(mut self) -> anyhow::Result<Response> {
         self.read_to_end().await?;
-        Ok(self.answer.expect("an answer has a head"))
+        Ok(self.response.expect("an answer has a head"))
     }
 
     async fn read_to_end(&mut self) -> anyhow::Result<()> {
@@ -151,24 +151,24 @@ impl Reader {
         Ok(())
     }
 
-    /// Reads the head, or the next piece. Returns `false` at the end of a complete answer.
+    /// Reads the head, or the next piece. Returns `false` at the end of a complete response.
     async fn advance(&mut self) -> anyhow::Result<bool> {
-        match (&mut self.transport, &mut self.answer) {
+        match (&mut self.transport, &mut self.response) {
             (Transport::Http1(connection), None) => {
-                self.answer = Some(connection.answer_head("POST").await?);
+                self.response = Some(connection.response_head("POST").await?);
             }
-            (Transport::Http1(connection), Some(answer)) => match answer.framing {
+            (Transport::Http1(connection), Some(response)) => match response.framing {
                 Framing::Chunked => match connection.wire.chunk().await? {
-                    Some(chunk) => answer.body.extend(chunk),
+                    Some(chunk) => response.body.extend(chunk),
                     None => {
-                        answer.trailers = connection.wire.trailers().await?;
+                        response.trailers = connection.wire.trailers().await?;
                         return Ok(false);
                     }
                 },
-                Framing::Length(length) if answer.body.len() < length => {
+                Framing::Length(length) if response.body.len() < length => {
                     let piece = connection.wire.some().await?;
                     anyhow::ensure!(!piece.is_empty(), "the connection was closed");
-                    answer.body.extend(piece);
+                    response.body.extend(piece);
                 }
                 Framing::Length(_) | Framing::Empty => return Ok(false),
                 Framing::Close | Framing::Frames => panic!("a break would look like the end"),
@@ -176,7 +176,7 @@ impl Reader {
             (Transport::Http2 { head, body, .. }, None) => {
                 let (head, stream) = head.await?.into_parts();
                 *body = Some(stream);
-                self.answer = Some(Answer {
+                self.response = Some(Response {
                     status: head.status.as_u16(),
                     headers: lines(&head.headers),
                     body: Vec::new(),
@@ -185,24 +185,25 @@ impl Reader {
                     informational: Vec::new(),
                 });
             }
-            (Transport::Http2 { body, .. }, Some(answer)) => {
+            (Transport::Http2 { body, .. }, Some(response)) => {
                 let body = body.as_mut().expect("the head was read");
                 let Some(data) = body.data().await.transpose()? else {
-                    answer.trailers =
+                    response.trailers =
                         body.trailers().await?.as_ref().map(lines).unwrap_or_default();
                     return Ok(false);
                 };
                 let _ = body.flow_control().release_capacity(data.len());
-                answer.body.extend_from_slice(&data);
+                response.body.extend_from_slice(&data);
             }
         }
         Ok(true)
     }
 
     fn summary(&self) -> String {
-        self.answer.as_ref().map_or("no head".to_owned(), |answer| {
-            let (status, outcome, length) = (answer.status, answer.outcome(), answer.body.len());
-            format!("{status} {outcome:?}, {length} bytes: {:?}", excerpt(&answer.body))
+        self.response.as_ref().map_or("no head".to_owned(), |response| {
+            let (status, outcome, length) =
+                (response.status, response.outcome(), response.body.len());
+            format!("{status} {outcome:?}, {length} bytes: {:?}", excerpt(&response.body))
         })
     }
 }

@@ -22,7 +22,7 @@ pub struct LiveUpstream {
     task: JoinHandle<()>,
 }
 
-/// One execution, whose answer the test writes. Dropping it before its end breaks the answer off.
+/// One execution, whose response the test writes. Dropping it before its end breaks the response off.
 pub struct Call {
     /// The headers of the request.
     pub headers: Headers,
@@ -33,7 +33,7 @@ pub struct Call {
 
 enum Transport {
     Http1(TcpStream),
-    Http2 { request: RecvStream, respond: SendResponse<Bytes>, answer: Option<SendStream<Bytes>> },
+    Http2 { request: RecvStream, respond: SendResponse<Bytes>, body: Option<SendStream<Bytes>> },
 }
 
 impl LiveUpstream {
@@ -86,7 +86,7 @@ async fn serve(stream: TcpStream, calls: mpsc::UnboundedSender<Call>) -> anyhow:
     while let Some(accepted) = connection.accept().await {
         let (request, respond) = accepted?;
         let (head, request) = request.into_parts();
-        let transport = Transport::Http2 { request, respond, answer: None };
+        let transport = Transport::Http2 { request, respond, body: None };
         let _ = calls.send(Call { headers: lines(&head.headers), body: Vec::new(), transport });
     }
     Ok(())
@@ -111,15 +111,15 @@ impl Call {
                 let head = http1_head(status, headers, "Transfer-Encoding: chunked");
                 stream.write_all(head.as_bytes()).await.expect("the gateway waits for the head");
             }
-            Transport::Http2 { respond, answer, .. } => {
+            Transport::Http2 { respond, body, .. } => {
                 let sent = respond.send_response(response(status, headers), false);
-                *answer = Some(sent.expect("the gateway waits for the head"));
+                *body = Some(sent.expect("the gateway waits for the head"));
             }
         }
     }
 
-    /// Sends a whole answer with its length. Over HTTP/2, an empty one is a single header block.
-    pub async fn answer(mut self, status: u16, headers: &[(&str, &str)], body: impl AsRef<[u8]>) {
+    /// Sends a whole response with its length. Over HTTP/2, an empty one is a single header block.
+    pub async fn respond(mut self, status: u16, headers: &[(&str, &str)], body: impl AsRef<[u8]>) {
         let (body, length) = (body.as_ref(), body.as_ref().len().to_string());
         match &mut self.transport {
             Transport::Http1(stream) => {
@@ -147,32 +147,32 @@ impl Call {
 
     /// As [`Call::send`], without a timeout. Returns `false` if the gateway has cancelled the call.
     pub async fn try_send(&mut self, piece: &[u8]) -> bool {
-        let answer = match &mut self.transport {
+        let response = match &mut self.transport {
             Transport::Http1(stream) => return stream.write_all(&chunk_of(piece)).await.is_ok(),
-            Transport::Http2 { answer, .. } => answer.as_mut().expect("the head was sent"),
+            Transport::Http2 { body, .. } => body.as_mut().expect("the head was sent"),
         };
         let mut rest = Bytes::copy_from_slice(piece);
         while !rest.is_empty() {
-            answer.reserve_capacity(rest.len());
-            if answer.capacity() == 0 {
-                let Some(Ok(_)) = poll_fn(|cx| answer.poll_capacity(cx)).await else {
+            response.reserve_capacity(rest.len());
+            if response.capacity() == 0 {
+                let Some(Ok(_)) = poll_fn(|cx| response.poll_capacity(cx)).await else {
                     return false;
                 };
             }
-            let room = answer.capacity().min(rest.len());
-            if answer.send_data(rest.split_to(room), false).is_err() {
+            let room = response.capacity().min(rest.len());
+            if response.send_data(rest.split_to(room), false).is_err() {
                 return false;
             }
         }
         true
     }
 
-    /// Ends the answer.
+    /// Ends the response.
     pub async fn end(self) {
         self.end_with(&[]).await;
     }
 
-    /// Ends the answer with these trailers. The gateway may have left already: the test asserts what
+    /// Ends the response with these trailers. The gateway may have left already: the test asserts what
     /// became of the key.
     pub async fn end_with(self, trailers: &[(&str, &str)]) {
         let trailers = response(200, trailers).into_parts().0.headers;
@@ -180,11 +180,11 @@ impl Call {
             Transport::Http1(mut stream) => {
                 let _ = stream.write_all(&chunked(&[], 1, &lines(&trailers))).await;
             }
-            Transport::Http2 { answer, .. } => {
-                let mut answer = answer.expect("the head was sent");
+            Transport::Http2 { body, .. } => {
+                let mut response = body.expect("the head was sent");
                 let _ = match trailers.is_empty() {
-                    true => answer.send_data(Bytes::new(), true),
-                    false => answer.send_trailers(trailers),
+                    true => response.send_data(Bytes::new(), true),
+                    false => response.send_trailers(trailers),
                 };
             }
         }
@@ -195,8 +195,8 @@ impl Call {
         patiently("the gateway to cancel the call", async {
             match self.transport {
                 Transport::Http1(mut stream) => drop(stream.read(&mut [0]).await),
-                Transport::Http2 { answer: Some(mut answer), .. } => {
-                    drop(poll_fn(|cx| answer.poll_reset(cx)).await);
+                Transport::Http2 { body: Some(mut response), .. } => {
+                    drop(poll_fn(|cx| response.poll_reset(cx)).await);
                 }
                 Transport::Http2 { mut respond, .. } => {
                     drop(poll_fn(|cx| respond.poll_reset(cx)).await);

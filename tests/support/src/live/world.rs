@@ -3,10 +3,10 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::{Call, LiveUpstream, Reader, Version};
-use crate::answer::Answer;
 use crate::gateway::{Gateway, Launch};
 use crate::http1::Request;
 use crate::policy::{Policy, Route};
+use crate::response::Response;
 use crate::store::{Store, StoreKind};
 use crate::wait::until;
 use crate::world::BODY;
@@ -87,8 +87,8 @@ impl LiveWorld {
         let mut call = tokio::select! {
             call = self.upstream.next_call() => call,
             _ = reader.head() => {
-                let answer = reader.finish().await;
-                panic!("{} was not executed: {}\n{answer:?}", request.target(), answer.text())
+                let response = reader.finish().await;
+                panic!("{} was not executed: {}\n{response:?}", request.target(), response.text())
             }
         };
         call.receive(usize::MAX).await;
@@ -105,19 +105,19 @@ impl LiveWorld {
         reader
     }
 
-    /// As [`LiveWorld::join`] at the last gateway, and reads the whole answer.
-    pub async fn retry_over(&self, version: Version, request: &Request) -> Answer {
+    /// As [`LiveWorld::join`] at the last gateway, and reads the whole response.
+    pub async fn retry_over(&self, version: Version, request: &Request) -> Response {
         let gateway = self.gateways.last().expect("a gateway runs");
         self.join(version, gateway, request).await.finish().await
     }
 
     /// The same, over HTTP/2.
-    pub async fn retry(&self, request: &Request) -> Answer {
+    pub async fn retry(&self, request: &Request) -> Response {
         self.retry_over(Version::Http2, request).await
     }
 
     /// Retries until the first attempt has ended and the store answers.
-    pub async fn settled(&self, request: &Request) -> Answer {
+    pub async fn settled(&self, request: &Request) -> Response {
         until("the first attempt to be settled", async || {
             Some(self.retry(request).await).filter(is_settled)
         })
@@ -128,11 +128,11 @@ impl LiveWorld {
     /// that still joins the stream is broken off with it, and is sent again.
     pub async fn until_unknown(&self, request: &Request) {
         let gateway = self.gateways.last().expect("a gateway runs");
-        let answer = until("the first attempt to be settled", async || {
+        let response = until("the first attempt to be settled", async || {
             let retry = self.join(Version::Http2, gateway, request).await;
             retry.try_finish().await.ok().filter(is_settled)
         });
-        answer.await.is_unknown();
+        response.await.is_unknown();
     }
 
     /// Waits until this sum of the first gateway's metrics has this value.
@@ -147,6 +147,6 @@ impl LiveWorld {
     }
 }
 
-fn is_settled(answer: &Answer) -> bool {
-    !matches!(answer.outcome(), Some("in-progress" | "store-error"))
+fn is_settled(response: &Response) -> bool {
+    !matches!(response.outcome(), Some("in-progress" | "store-error"))
 }

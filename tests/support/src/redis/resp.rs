@@ -21,7 +21,7 @@ pub(crate) fn ask(port: u16, command: &[&[u8]]) -> io::Result<String> {
 }
 
 /// Whether a server replies on this port. An authentication error counts as a reply.
-pub(crate) fn answers(port: u16) -> bool {
+pub(crate) fn responds(port: u16) -> bool {
     ask(port, &[b"PING"]).is_ok_and(|text| text == "PONG" || text.contains("NOAUTH"))
 }
 

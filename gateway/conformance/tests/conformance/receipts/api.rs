@@ -28,7 +28,7 @@ pub(super) enum Form {
     ProbeOnlyReads,
     /// It looks for the receipt without a lock.
     ReadThenWrite,
-    /// A found answer repeats the request's header.
+    /// A found response repeats the request's header.
     NoStoredDigest,
     /// It stores nothing, and repeats the header.
     Echo,
@@ -39,7 +39,7 @@ pub(super) enum Form {
     EffectFirst,
     /// The same, and it succeeds although the receipt was not written.
     IgnoresReceiptError,
-    /// The receipt is committed with its answer before the effect.
+    /// The receipt is committed with its response before the effect.
     ReceiptFirst,
     /// The header is set before the commit, so an error has it too.
     ConfirmsErrors,
@@ -48,11 +48,11 @@ pub(super) enum Form {
     StoresRefusals,
     /// A refusal has no receipt, but what the handler wrote before it is committed.
     CommitsRefusals,
-    AnswersBeforeCommit,
+    RespondsBeforeCommit,
     /// Two transactions stay open until both writes are done. That of the effect commits first.
     TwoDatabasesEffectFirst,
     TwoDatabasesReceiptFirst,
-    /// A found answer lacks this header.
+    /// A found response lacks this header.
     FoundWithout(&'static str),
     /// Receipts expire after a second.
     Forgets,
@@ -63,15 +63,15 @@ pub(super) enum Form {
 enum Failure {
     Refusal,
     Effect,
-    Answer,
+    Response,
     EffectCommit,
-    AnswerCommit,
+    ResponseCommit,
     Cut,
 }
 
 #[derive(Default)]
 struct Tables {
-    /// The stored answer and its time, by ID.
+    /// The stored response and its time, by ID.
     receipts: BTreeMap<String, (Reply, Instant)>,
     /// The highest void fence, by key.
     void_to: BTreeMap<String, u64>,
@@ -242,17 +242,17 @@ impl Api {
         let error = Reply::empty(if failure == Some(Failure::Refusal) { 429 } else { 500 });
         let (has_effect, stored, sent) = match (self.form, failure) {
             (_, None) => (true, Some(&success), success.confirming(header)),
-            (Form::EffectFirst, Some(Failure::Answer | Failure::AnswerCommit))
-            | (Form::TwoDatabasesEffectFirst, Some(Failure::AnswerCommit))
+            (Form::EffectFirst, Some(Failure::Response | Failure::ResponseCommit))
+            | (Form::TwoDatabasesEffectFirst, Some(Failure::ResponseCommit))
             | (Form::CommitsRefusals, Some(Failure::Refusal)) => (true, None, error.clone()),
             (Form::ReceiptFirst, Some(Failure::Effect | Failure::EffectCommit))
             | (Form::TwoDatabasesReceiptFirst, Some(Failure::EffectCommit)) => {
                 (false, Some(&success), error.clone())
             }
-            (Form::IgnoresReceiptError, Some(Failure::Answer)) => {
+            (Form::IgnoresReceiptError, Some(Failure::Response)) => {
                 (true, None, success.confirming(header))
             }
-            (Form::AnswersBeforeCommit, Some(Failure::EffectCommit | Failure::AnswerCommit)) => {
+            (Form::RespondsBeforeCommit, Some(Failure::EffectCommit | Failure::ResponseCommit)) => {
                 (false, None, success.confirming(header))
             }
             (Form::StoresErrors, Some(Failure::Effect))
@@ -284,9 +284,9 @@ impl Api {
         let failures = [
             (Failure::Refusal, asked.body["refuse"] == true),
             (Failure::Effect, has_checks && reference.starts_with("conformance-fails-")),
-            (Failure::Answer, has_checks && has_digest("f")),
+            (Failure::Response, has_checks && has_digest("f")),
             (Failure::EffectCommit, has_triggers && reference.starts_with("conformance-commit-")),
-            (Failure::AnswerCommit, has_triggers && has_digest("e")),
+            (Failure::ResponseCommit, has_triggers && has_digest("e")),
             (Failure::Cut, self.form == Form::AbortedRow && is_cut(connection)),
         ];
         failures.into_iter().find_map(|(failure, happens)| happens.then_some(failure))

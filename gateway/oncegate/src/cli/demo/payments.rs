@@ -55,7 +55,7 @@ struct Orders {
 struct Order {
     /// The `Idempotency-Receipt` header of the first request.
     receipts: String,
-    answer: Value,
+    response: Value,
 }
 
 pub(super) fn start(
@@ -72,7 +72,7 @@ pub(super) fn start(
         .with_state(Arc::new(Payments::default()));
     let server = Server {
         runtimes: vec![Handle::current()],
-        answer: listener::router_handler(router),
+        response: listener::router_handler(router),
         limits: Limits::for_demo(),
         tls: None,
         refuse: Box::new(|_| StatusCode::BAD_REQUEST.into_response()),
@@ -90,13 +90,13 @@ async fn charge(
 ) -> (StatusCode, Json<Value>) {
     let number = payments.charges.fetch_add(1, Ordering::Relaxed) + 1;
     tracing::info!(number, key = headers.contains_key("idempotency-key"), "charged");
-    let answer = json!({
+    let response = json!({
         "id": format!("pay_{number}"),
         "amount": request.get("amount"),
         "currency": request.get("currency"),
         "charges_so_far": number,
     });
-    (StatusCode::CREATED, Json(answer))
+    (StatusCode::CREATED, Json(response))
 }
 
 /// A slow stream of server-sent events. Each event has the current number of executions, so a
@@ -141,19 +141,19 @@ async fn order(
     orders.requests += 1;
     if let Some(order) = ids.iter().find_map(|id| orders.by_receipt_id.get(*id)) {
         tracing::info!("the receipt is stored already: responding without a new order");
-        let Order { receipts, answer } = order.clone();
-        return (StatusCode::CREATED, [(RECEIPT, receipts)], Json(answer)).into_response();
+        let Order { receipts, response } = order.clone();
+        return (StatusCode::CREATED, [(RECEIPT, receipts)], Json(response)).into_response();
     }
     if orders.placed >= ORDERS_MAX {
         let reason = format!("The demo keeps at most {ORDERS_MAX} orders. Start it again.\n");
         return (StatusCode::TOO_MANY_REQUESTS, reason).into_response();
     }
     orders.placed += 1;
-    let answer = json!({ "id": format!("order_{}", orders.placed), "item": request.get("item") });
-    let order = Order { receipts: receipts.to_owned(), answer };
+    let response = json!({ "id": format!("order_{}", orders.placed), "item": request.get("item") });
+    let order = Order { receipts: receipts.to_owned(), response };
     orders.by_receipt_id.extend(ids.iter().map(|id| ((*id).to_owned(), order.clone())));
     if !headers.contains_key("x-lose") {
-        return (StatusCode::CREATED, [(RECEIPT, order.receipts)], Json(order.answer))
+        return (StatusCode::CREATED, [(RECEIPT, order.receipts)], Json(order.response))
             .into_response();
     }
 

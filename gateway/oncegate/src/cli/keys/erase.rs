@@ -133,7 +133,7 @@ impl Erase {
     }
 
     fn print(&self, out: &mut dyn Write, total: &EraseCounts) -> std::io::Result<()> {
-        let EraseCounts { answers, kept_keys, running, unlabelled, unreadable, .. } = total;
+        let EraseCounts { responses, kept_keys, running, unlabelled, unreadable, .. } = total;
         for (operation, records) in &total.operations {
             writeln!(out, "{records:>7}  {operation}")?;
         }
@@ -199,11 +199,11 @@ impl Erase {
             )?;
         }
         match total.applied {
-            true => writeln!(out, "erased: {answers} answers, {kept_keys} kept keys"),
+            true => writeln!(out, "erased: {responses} answers, {kept_keys} kept keys"),
             false => writeln!(
                 out,
                 "Nothing was changed. To erase, add: --apply --by NAME\n\
-                 would erase: {answers} answers, {kept_keys} kept keys"
+                 would erase: {responses} answers, {kept_keys} kept keys"
             ),
         }
     }
@@ -221,7 +221,7 @@ fn misses_combinations(total: &EraseCounts) -> bool {
 }
 
 fn add(total: &mut EraseCounts, page: EraseCounts) {
-    total.answers += page.answers;
+    total.responses += page.responses;
     total.kept_keys += page.kept_keys;
     total.running += page.running;
     total.unlabelled += page.unlabelled;

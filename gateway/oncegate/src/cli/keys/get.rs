@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use clap::Args;
-use oncegate_admin_api::{AnswerSummary, FindRequest, FoundRecord, Record, Resolved};
+use oncegate_admin_api::{FindRequest, FoundRecord, Record, Resolved, ResponseSummary};
 
 use super::arguments::arguments_or_stdin;
 use crate::cli::admin_client::{AdminClient, Received, or_dash};
@@ -76,15 +76,15 @@ fn print_record(out: &mut dyn Write, record: &Record) -> std::io::Result<()> {
             writeln!(out, "{label:<12} {value}")?;
         }
     }
-    match &record.answer {
-        Some(AnswerSummary::Kept { status, headers, body_bytes, .. }) => {
+    match &record.response {
+        Some(ResponseSummary::Kept { status, headers, body_bytes, .. }) => {
             let headers = headers.join(", ");
             writeln!(out, "answer       status {status}, {body_bytes} bytes, headers: {headers}")?;
         }
-        Some(AnswerSummary::NotKept { status: Some(status), .. }) => {
+        Some(ResponseSummary::NotKept { status: Some(status), .. }) => {
             writeln!(out, "answer       status {status}, not kept")?
         }
-        Some(AnswerSummary::NotKept { status: None, .. }) => {
+        Some(ResponseSummary::NotKept { status: None, .. }) => {
             writeln!(out, "answer       not known")?
         }
         None => {}

@@ -61,15 +61,15 @@ pub(super) async fn resolve(
             note: author.note.clone(),
             export: export.cloned(),
         };
-        let answer = admin.post::<ResolvedMany>("/keys/resolve", &request).await;
-        if answer.is_err() && !attempts.is_empty() {
+        let response = admin.post::<ResolvedMany>("/keys/resolve", &request).await;
+        if response.is_err() && !attempts.is_empty() {
             progress.finish_and_clear();
             let resolved = count(attempts, AttemptResult::Resolved);
             print_stderr(format_args!(
                 "oncegate: stopped after {resolved} resolved records. It is safe to run the command again"
             ));
         }
-        attempts.extend(answer?.results);
+        attempts.extend(response?.results);
         progress.inc(batch.len() as u64);
     }
     Ok(())
@@ -108,9 +108,9 @@ pub(super) async fn resolve_listed(
     let mut attempts = Vec::new();
     resolve(admin, &records, outcome, None, author, &mut attempts).await?;
     let resolved = count(&attempts, AttemptResult::Resolved);
-    let answer = ResolvedMany { outcome, resolved, results: attempts };
-    admin.print(&answer, |out| {
-        for Attempt { identity, result } in &answer.results {
+    let response = ResolvedMany { outcome, resolved, results: attempts };
+    admin.print(&response, |out| {
+        for Attempt { identity, result } in &response.results {
             match result {
                 AttemptResult::Resolved => {}
                 AttemptResult::MovedOn => writeln!(out, "{identity}  has changed")?,
@@ -118,9 +118,9 @@ pub(super) async fn resolve_listed(
                 AttemptResult::Failed => writeln!(out, "{identity}  failed")?,
             }
         }
-        writeln!(out, "{resolved} of {} resolved", answer.results.len())
+        writeln!(out, "{resolved} of {} resolved", response.results.len())
     })?;
-    check(&answer.results)
+    check(&response.results)
 }
 
 /// Reads the lines of `keys list`. Empty lines and the line with the count are skipped.

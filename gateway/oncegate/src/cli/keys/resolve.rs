@@ -6,7 +6,7 @@ use std::io::Read as _;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
-use oncegate_admin_api::{ChangedRecord, ForgetRequest, Record, ResolveRequest, SuppliedAnswer};
+use oncegate_admin_api::{ChangedRecord, ForgetRequest, Record, ResolveRequest, SuppliedResponse};
 use serde::Serialize;
 
 use super::arguments::check_identity;
@@ -74,7 +74,7 @@ impl Resolve {
         let by = operator_name(self.by.clone())?;
         let request = ResolveRequest {
             outcome: self.outcome.into(),
-            answer: self.answer()?,
+            response: self.response()?,
             fence: self.fence,
             by,
             note: self.note.clone(),
@@ -91,7 +91,7 @@ impl Resolve {
         change(&self.admin, &format!("/keys/{}/resolve", self.identity), &request, now).await
     }
 
-    fn answer(&self) -> Result<Option<SuppliedAnswer>, Failure> {
+    fn response(&self) -> Result<Option<SuppliedResponse>, Failure> {
         let Some(status) = self.status else { return Ok(None) };
         let mut headers = Vec::new();
         for line in &self.header {
@@ -109,7 +109,7 @@ impl Resolve {
                 None => text.as_bytes().to_vec(),
             },
         };
-        Ok(Some(SuppliedAnswer {
+        Ok(Some(SuppliedResponse {
             status,
             headers: Some(headers),
             body: None,

@@ -22,7 +22,7 @@ const STATUS: (&str, &str) = (
      execution) or `unknown` (it may have run).",
 );
 
-const ON_ANSWERS: [(&str, &str); 4] = [
+const ON_RESPONSES: [(&str, &str); 4] = [
     STATUS,
     ("Idempotent-Replayed", "`true` on a stored response."),
     ("Idempotency-Completed", "On a replay: when the first execution finished, as an HTTP date."),
@@ -56,7 +56,7 @@ pub(super) async fn of(
     Protection {
         request_headers,
         refusals: samples.into_iter().map(|sample| refusal(sample, &from_contract)).collect(),
-        answer_headers: ON_ANSWERS.into_iter().map(header).chain(from_contract).collect(),
+        response_headers: ON_RESPONSES.into_iter().map(header).chain(from_contract).collect(),
     }
 }
 

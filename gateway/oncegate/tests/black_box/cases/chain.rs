@@ -75,7 +75,7 @@ case!(on all,
 );
 
 case!(on shared because "it needs two gateways",
-    /// Both gateways see the same key. The `in-progress` answer of either reaches the client
+    /// Both gateways see the same key. The `in-progress` response of either reaches the client
     /// unchanged.
     async fn two_gateways_in_a_row_do_not_block_each_other(store) {
         let upstream = Upstream::start().await;

@@ -23,12 +23,12 @@ case!(on all,
 
         let gateway = Gateway::start(&store, &policy).await;
         until("the lease of the dead gateway to end", async || {
-            let answer = gateway.send(payment(KEY)).await;
-            if answer.outcome() == Some("unknown") {
-                answer.is_unknown();
+            let response = gateway.send(payment(KEY)).await;
+            if response.outcome() == Some("unknown") {
+                response.is_unknown();
                 return Some(());
             }
-            answer.is_in_progress();
+            response.is_in_progress();
             None
         })
         .await;
@@ -55,7 +55,7 @@ case!(on all,
 
 case!(on all,
     /// A reset after the request was sent does not prove that nothing ran.
-    async fn a_reset_before_the_answer_is_unknown(store) {
+    async fn a_reset_before_the_response_is_unknown(store) {
         let world = World::payments(store).await;
         for (number, end) in [End::Reset, End::Close].into_iter().enumerate() {
             let key = format!("\"reset-{number}\"");
@@ -100,8 +100,8 @@ case!(on all,
         world.pay(KEY).await.is_in_progress();
         gate.open();
         let retry = until("the answer to be stored", async || {
-            let answer = world.pay(KEY).await;
-            (answer.status != 409).then_some(answer)
+            let response = world.pay(KEY).await;
+            (response.status != 409).then_some(response)
         })
         .await;
         assert_eq!((retry.outcome(), retry.text().as_str()), (Some("replayed"), "{\"run\":1}"));

@@ -172,8 +172,8 @@ case!(on all,
         })
         .await;
         for _ in 0..2 {
-            let answer = world.send(Request::post(PAYMENTS).json(BODY)).await;
-            assert_eq!(answer.outcome(), Some("unprotected"), "{answer:?}");
+            let response = world.send(Request::post(PAYMENTS).json(BODY)).await;
+            assert_eq!(response.outcome(), Some("unprotected"), "{response:?}");
         }
         assert_eq!(world.upstream.runs(), 2);
     }

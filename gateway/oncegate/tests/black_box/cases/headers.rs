@@ -2,13 +2,13 @@
 
 use oncegate_test_support::http1::Framing;
 use oncegate_test_support::world::{KEY, payment};
-use oncegate_test_support::{Answer, Reply, World, case};
+use oncegate_test_support::{Reply, Response, World, case};
 
 /// Headers that apply to one connection only.
 const HOP_BY_HOP: &[&str] =
     &["Keep-Alive", "Transfer-Encoding", "Proxy-Connection", "Trailer", "Upgrade", "X-Per-Hop"];
 
-async fn first_and_replay(world: &World, reply: Reply) -> (Answer, Answer) {
+async fn first_and_replay(world: &World, reply: Reply) -> (Response, Response) {
     world.upstream.next(reply);
     let first = world.pay(KEY).await;
     let replay = world.pay(KEY).await;
@@ -41,10 +41,10 @@ case!(on all,
             .json("{\"run\":1}")
             .chunked();
         let (first, replay) = first_and_replay(&world, reply).await;
-        for answer in [&first, &replay] {
-            assert_eq!(answer.header("X-End-To-End"), Some("1"));
+        for response in [&first, &replay] {
+            assert_eq!(response.header("X-End-To-End"), Some("1"));
             for name in HOP_BY_HOP.iter().filter(|name| **name != "Transfer-Encoding") {
-                assert!(!answer.headers.has(name), "{name}: {answer:?}");
+                assert!(!response.headers.has(name), "{name}: {response:?}");
             }
         }
         assert!(!replay.headers.has("Transfer-Encoding"), "{replay:?}");
@@ -96,15 +96,15 @@ fn open_gate() -> oncegate_test_support::Gate {
 
 case!(on all,
     /// Both also have `Idempotency-Expires`.
-    async fn replays_are_marked_and_fresh_answers_are_not(store) {
+    async fn replays_are_marked_and_fresh_responses_are_not(store) {
         let world = World::payments(store).await;
         // The upstream's own markers are ignored.
         let reply = Reply::counted(1)
             .header("Idempotent-Replayed", "true")
             .header("Idempotency-Status", "replayed");
         let (first, replay) = first_and_replay(&world, reply).await;
-        for answer in [&first, &replay] {
-            assert!(answer.header("Idempotency-Expires").is_some(), "{answer:?}");
+        for response in [&first, &replay] {
+            assert!(response.header("Idempotency-Expires").is_some(), "{response:?}");
         }
         for _ in 0..3 {
             world.pay(KEY).await.is_replay_of(&first);

@@ -1,7 +1,7 @@
 //! Retries while the first attempt is running.
 
 use oncegate_test_support::world::{KEY, payment, payment_of};
-use oncegate_test_support::{Answer, Gate, Policy, Reply, World, case, wait};
+use oncegate_test_support::{Gate, Policy, Reply, Response, World, case, wait};
 
 case!(on all,
     async fn a_retry_in_flight_gets_in_progress_and_does_not_run(store) {
@@ -40,17 +40,17 @@ case!(on all,
     async fn fifty_concurrent_requests_with_one_key_run_once(store) {
         let world = World::without_waiting(store).await;
         let clients: Vec<_> = (0..50).map(|_| world.gateway.spawn_send(payment(KEY))).collect();
-        let mut answers: Vec<Answer> = Vec::new();
+        let mut responses: Vec<Response> = Vec::new();
         for client in clients {
-            answers.push(client.await.expect("the client lives"));
+            responses.push(client.await.expect("the client lives"));
         }
         assert_eq!(world.upstream.runs(), 1);
-        let winner = one_winner(&answers);
-        for answer in answers.iter().filter(|answer| answer.outcome() != Some("fresh")) {
-            if answer.status == 409 {
-                answer.is_in_progress();
+        let winner = one_winner(&responses);
+        for response in responses.iter().filter(|response| response.outcome() != Some("fresh")) {
+            if response.status == 409 {
+                response.is_in_progress();
             } else {
-                answer.is_replay_of(winner);
+                response.is_replay_of(winner);
             }
         }
     }
@@ -80,9 +80,9 @@ case!(on all,
     }
 );
 
-fn one_winner(answers: &[Answer]) -> &Answer {
-    let fresh: Vec<_> = answers.iter().filter(|one| one.outcome() == Some("fresh")).collect();
-    assert_eq!(fresh.len(), 1, "one winner: {answers:?}");
+fn one_winner(responses: &[Response]) -> &Response {
+    let fresh: Vec<_> = responses.iter().filter(|one| one.outcome() == Some("fresh")).collect();
+    assert_eq!(fresh.len(), 1, "one winner: {responses:?}");
     fresh[0].is_fresh(201)
 }
 
@@ -102,7 +102,7 @@ case!(on all,
 );
 
 case!(on all,
-    async fn the_answer_in_flight_is_409_with_retry_after(store) {
+    async fn the_response_in_flight_is_409_with_retry_after(store) {
         let world = World::without_waiting(store).await;
         let gate = Gate::new();
         world.upstream.next(Reply::counted(1).held_by(&gate));

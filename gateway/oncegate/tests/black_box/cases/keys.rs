@@ -111,8 +111,8 @@ case!(on all,
         world.pay("\"a\tforged-by-tab\"").await.is_invalid_key();
         // The HTTP parser refuses these, with a 400 that has no problem document.
         for key in ["\"a\nforged: by-lf\"", "\"a\rforged-by-cr\"", "\"a\0forged-by-nul\"", "\"a\x01\"", "\"a\x7f\""] {
-            let answer = world.pay(key).await;
-            assert_eq!(answer.status, 400, "{key:?}: {answer:?}");
+            let response = world.pay(key).await;
+            assert_eq!(response.status, 400, "{key:?}: {response:?}");
         }
         assert_eq!(world.upstream.runs(), 0);
         let forged = |line: &str| line.trim_start().starts_with("forged");
@@ -197,8 +197,8 @@ case!(on all,
     async fn an_optional_key_that_is_missing_is_counted_unprotected(store) {
         let world = World::start(store, optional).await;
         for run in 1..=2 {
-            let answer = world.send(Request::post(PAYMENTS).json(BODY)).await;
-            assert_eq!((answer.status, answer.outcome()), (201, Some("unprotected")), "{answer:?}");
+            let response = world.send(Request::post(PAYMENTS).json(BODY)).await;
+            assert_eq!((response.status, response.outcome()), (201, Some("unprotected")), "{response:?}");
             assert_eq!(world.upstream.runs(), run);
         }
         assert_eq!(world.gateway.metrics().await.outcome("unprotected"), 2);

@@ -15,9 +15,9 @@ case!(on all,
         let world = World::start(store, any_method).await;
         for method in ["GET", "HEAD", "OPTIONS"] {
             for _ in 0..2 {
-                let answer = world.send(Request::new(method, PAYMENTS).key(KEY)).await;
-                assert_eq!(answer.status, 201, "{method}: {answer:?}");
-                assert!(!answer.headers.has("Idempotent-Replayed"), "{method}: {answer:?}");
+                let response = world.send(Request::new(method, PAYMENTS).key(KEY)).await;
+                assert_eq!(response.status, 201, "{method}: {response:?}");
+                assert!(!response.headers.has("Idempotent-Replayed"), "{method}: {response:?}");
             }
         }
         assert_eq!(world.upstream.runs(), 6);
@@ -53,9 +53,9 @@ case!(on all,
             .header("Origin", "https://shop.example")
             .header("Access-Control-Request-Method", "POST")
             .header("Access-Control-Request-Headers", "content-type,idempotency-key");
-        let answer = world.send(preflight).await;
-        assert_eq!(answer.status, 204, "{answer:?}");
-        assert_eq!(answer.header("Access-Control-Allow-Headers"), Some("idempotency-key"));
+        let response = world.send(preflight).await;
+        assert_eq!(response.status, 204, "{response:?}");
+        assert_eq!(response.header("Access-Control-Allow-Headers"), Some("idempotency-key"));
         let seen = world.upstream.the_run();
         assert_eq!(
             seen.headers.one("Access-Control-Request-Headers"),

@@ -33,6 +33,6 @@ async fn kill_in_flight(gateway: Gateway, upstream: &Upstream) {
     client.send(&payment(KEY)).await.expect("the request is sent");
     upstream.until_runs(1).await;
     gateway.kill();
-    let answer = patiently("the connection to end", client.answer("POST")).await;
-    assert!(answer.is_err(), "an answer from a dead gateway: {answer:?}");
+    let response = patiently("the connection to end", client.response("POST")).await;
+    assert!(response.is_err(), "an answer from a dead gateway: {response:?}");
 }

@@ -116,7 +116,7 @@ case!(on all,
 );
 
 case!(on all,
-    async fn the_gateways_own_answers_are_not_stored(store) {
+    async fn the_gateways_own_responses_are_not_stored(store) {
         let mut upstream = Upstream::shut();
         let store = Store::start(store);
         let gateway = Gateway::start(&store, Policy::payments(&upstream)).await;

@@ -20,9 +20,9 @@ case!(on all,
 
         let expired = issuer.token_with("alice", json!({ "exp": seconds_from_now(-60) }));
         for request in [payment(KEY), with(&expired)] {
-            let answer = world.send(request).await;
-            answer.is_problem(401, "not-authenticated", "same-key");
-            assert_eq!(answer.header("Idempotent-Replayed"), None);
+            let response = world.send(request).await;
+            response.is_problem(401, "not-authenticated", "same-key");
+            assert_eq!(response.header("Idempotent-Replayed"), None);
         }
         // The issuer withdraws its signing key, and with it all tokens of that key.
         keys.replace(&[&next]);

@@ -85,7 +85,7 @@ case!(on all,
         first.is_fresh(201);
 
         slow.send_bytes(rest).await.expect("the rest is sent");
-        let late = patiently("the answer to the slow one", async { slow.answer("POST").await }).await;
+        let late = patiently("the answer to the slow one", async { slow.response("POST").await }).await;
         late.expect("an answer").is_replay_of(&first);
         let seen = world.upstream.the_run();
         assert!(!seen.headers.has("Expect"), "the expectation was met here: {seen:?}");

@@ -18,8 +18,8 @@ case!(on redis because "`stores::postgres` has this case, and the embedded store
         assert_eq!(world.gateway.metrics().await.outcome("store-error"), 1);
         world.store.server().restart();
         until("the gateway to find its store again", async || {
-            let answer = world.pay(KEY).await;
-            if answer.status == 201 { Some(()) } else { answer.is_problem(503, "store-unavailable", "same-key"); None }
+            let response = world.pay(KEY).await;
+            if response.status == 201 { Some(()) } else { response.is_problem(503, "store-unavailable", "same-key"); None }
         })
         .await;
         assert_eq!(world.upstream.runs(), 1);
@@ -34,8 +34,8 @@ case!(on shared because "the embedded store cannot be down",
         })
         .await;
         world.store.kill();
-        let answer = world.pay(KEY).await;
-        assert_eq!((answer.status, answer.outcome()), (201, Some("unprotected")), "{answer:?}");
+        let response = world.pay(KEY).await;
+        assert_eq!((response.status, response.outcome()), (201, Some("unprotected")), "{response:?}");
         assert_eq!(world.upstream.the_run().key(), Some(KEY));
         let metrics = world.gateway.metrics().await;
         assert_eq!(metrics.outcome("unprotected") + metrics.outcome("store-error"), 1, "{}", metrics.text);
@@ -50,7 +50,7 @@ case!(on redis because "its proxy reads the protocol of Redis",
         let wire = RedisWire::start(store.server().address());
         let gateway = Launch::on_url(&wire.url(), Policy::payments(&upstream).without_waiting()).start().await;
         gateway.send(payment("\"warm\"")).await.is_fresh(201);
-        wire.lose_next_answer();
+        wire.lose_next_response();
         let first = gateway.send(payment(KEY)).await;
         assert_eq!(wire.lost(), 1, "the test must have lost something");
         first.is_fresh(201);

@@ -23,18 +23,18 @@ case!(on all,
     async fn signing_keys_with_one_prefix_are_different_callers(store) {
         let world = World::start(store, by_authorization).await;
         let names = ["team/one", "team/two", "team&three"];
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         for name in names {
-            let answer = world.send(signed(name, "1", BODY)).await;
-            answer.is_fresh(201);
-            answers.push(answer);
+            let response = world.send(signed(name, "1", BODY)).await;
+            response.is_fresh(201);
+            responses.push(response);
         }
-        for (name, first) in names.iter().zip(&answers) {
+        for (name, first) in names.iter().zip(&responses) {
             world.send(signed(name, "2", BODY)).await.is_replay_of(first);
         }
         world.send(signed("team", "1", BODY)).await.is_fresh(201);
         // The record of `team` is also the one that release 0.2.0 has for the others.
-        for (name, first) in names.iter().zip(&answers) {
+        for (name, first) in names.iter().zip(&responses) {
             world.send(signed(name, "3", BODY)).await.is_replay_of(first);
         }
         assert_eq!(world.upstream.runs(), 4);
@@ -103,7 +103,7 @@ case!(on all,
 case!(on all,
     /// OAuth 1 `PLAINTEXT` sends the secret itself. Without the secret, no signature method gets
     /// the replay.
-    async fn a_wrong_plaintext_secret_gets_no_answer(store) {
+    async fn a_wrong_plaintext_secret_gets_no_response(store) {
         let world = World::start(store, by_authorization).await;
         let send = |method: &str, secret: &str, nonce: u8| {
             let credential = format!(
@@ -135,7 +135,7 @@ fn delivery(id: &str, body: &str) -> Request {
 }
 
 case!(on all,
-    async fn a_webhook_replaces_a_forged_one_without_a_final_answer(store) {
+    async fn a_webhook_replaces_a_forged_one_without_a_final_response(store) {
         let world = World::start(store, |it| webhooks("\"retry\"")(it).without_waiting()).await;
         for (id, reply) in [("redirected", Reply::status(302)), ("broken", Reply::nothing(End::Reset))] {
             world.upstream.next(reply);

@@ -91,9 +91,9 @@ case!(on shared because "it needs two gateways",
         assert_eq!(first.await.expect("the client lives").outcome(), Some("released"));
         let mut fresh = 0;
         for waiting in waiting {
-            let answer = waiting.await.expect("the client lives");
-            assert_eq!(answer.status, 201, "{answer:?}");
-            fresh += usize::from(answer.outcome() == Some("fresh"));
+            let response = waiting.await.expect("the client lives");
+            assert_eq!(response.status, 201, "{response:?}");
+            fresh += usize::from(response.outcome() == Some("fresh"));
         }
         assert_eq!(fresh, 1);
         assert_eq!(pair.upstream.runs(), 2, "the refused attempt and one more");
@@ -112,8 +112,8 @@ case!(on shared because "it needs two gateways",
         let Pair { gateways: [winner, _other], upstream, store: _store } = pair;
         winner.kill();
         first.abort();
-        let answer = waiting.await.expect("the client lives");
-        answer.is_problem(409, "outcome-unknown", "after-resolution");
+        let response = waiting.await.expect("the client lives");
+        response.is_problem(409, "outcome-unknown", "after-resolution");
         assert_eq!(upstream.runs(), 1, "never a second time");
     }
 );

@@ -32,9 +32,11 @@ fn library(name: &str, fields: &str) -> String {
 
 /// `body` is that of the exported function, in a last library with these `fields`.
 fn component(before: &str, fields: &str, body: &str) -> Vec<u8> {
-    let answer = r#"(func $answer (export "answer") (result i32) (i32.const 42))"#;
-    let last =
-        library("last", &format!(r#"{answer} {fields} (func (export "run") (result i32) {body})"#));
+    let response = r#"(func $answer (export "answer") (result i32) (i32.const 42))"#;
+    let last = library(
+        "last",
+        &format!(r#"{response} {fields} (func (export "run") (result i32) {body})"#),
+    );
     let text = format!(
         r#"(component
           (component $inner {DECOY} {MAIN} {before} {last}

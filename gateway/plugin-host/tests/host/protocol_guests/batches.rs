@@ -1,4 +1,4 @@
-//! JSON-RPC batches: no rearrangement runs a guarded call twice, and each id gets its answer.
+//! JSON-RPC batches: no rearrangement runs a guarded call twice, and each id gets its response.
 
 use Meaning::{Release, Store, Unknown};
 use serde_json::{Value, json};
@@ -70,13 +70,13 @@ async fn only_the_response_to_the_guarded_call_counts() {
         (error("null", -32600, "no batches"), Release),
     ] {
         assert_eq!(
-            rpc.meaning(&request, &answer(200, JSON, &body)).await,
+            rpc.meaning(&request, &response(200, JSON, &body)).await,
             Some(expected),
             "{body}"
         );
     }
     let notification = batch([r#"{"method":"book"}"#.into(), "{}".into()]);
-    let about_the_other = answer(200, JSON, &error("null", -32600, "x"));
+    let about_the_other = response(200, JSON, &error("null", -32600, "x"));
     assert_eq!(rpc.meaning(&notification, &about_the_other).await, Some(Store));
 }
 
@@ -85,17 +85,17 @@ async fn a_replay_answers_each_call_of_the_retry_and_no_other() {
     let rpc = with_batches("one-call").await;
     let first = batch([look("1", 1), pay("2", "k"), look("3", 3)]);
     let stored = batch([result("3", "30"), result("2", "\"paid\""), result("1", "10")]);
-    let stored = answer(200, JSON, &stored);
+    let stored = response(200, JSON, &stored);
     let retry = batch([pay("1", "k"), look("2", 1), look("3", 4)]);
     let replay = rpc.replay(&first, &retry, &stored).await.expect("a body");
     assert_eq!(summary(&replay), json!([[1, "paid"], [2, 10], [3, "not-forwarded"]]));
     assert_eq!(rpc.replay(&first, &pay("9", "k"), &stored).await, Some(result("9", "\"paid\"")));
 
-    let alone = answer(200, JSON, &result("5", "\"paid\""));
+    let alone = response(200, JSON, &result("5", "\"paid\""));
     let replay = rpc.replay(&pay("5", "k"), &retry, &alone).await.expect("a body");
     assert_eq!(summary(&replay), json!([[1, "paid"], [2, "not-forwarded"], [3, "not-forwarded"]]));
 
-    let event = |id: &str| answer(200, EVENTS, &result(id, "0"));
+    let event = |id: &str| response(200, EVENTS, &result(id, "0"));
     assert_eq!(rpc.replay(&first, &retry, &event("3")).await, None);
     assert_eq!(rpc.replay(&first, &retry, &event("1")).await, Some(result("2", "0")));
     let leading = rpc.replay(&first, &retry, &event("2")).await.expect("an event");
@@ -111,7 +111,7 @@ async fn a_whole_batch_is_one_operation_in_any_order() {
     let other = batch([pay("1", "a"), pay("2", "c")]);
     assert_ne!(rpc.file(&other).await.key(), rpc.file(&first).await.key());
     assert_eq!(rpc.file(&batch([pay("1", "a"), pay("2", "")])).await, refused("key-missing"));
-    let stored = answer(200, JSON, &batch([result("1", "\"a\""), result("2", "\"b\"")]));
+    let stored = response(200, JSON, &batch([result("1", "\"a\""), result("2", "\"b\"")]));
     let replay = rpc.replay(&first, &retry, &stored).await.expect("a body");
     assert_eq!(summary(&replay), json!([[2, "a"], [1, "b"]]));
 
@@ -127,6 +127,10 @@ async fn a_whole_batch_is_one_operation_in_any_order() {
         (EVENTS, error("1", -32602, "x"), Unknown),
         (EVENTS, result("1", "0"), Store),
     ] {
-        assert_eq!(rpc.meaning(&first, &answer(200, kind, &body)).await, Some(expected), "{body}");
+        assert_eq!(
+            rpc.meaning(&first, &response(200, kind, &body)).await,
+            Some(expected),
+            "{body}"
+        );
     }
 }

@@ -32,7 +32,7 @@ async fn a_listed_method_has_its_key_in_named_or_positional_params() {
 async fn a_notification_is_guarded_and_is_not_the_request_with_its_key() {
     let rpc = json_rpc().await;
     assert!(rpc.file(NOTIFICATION).await.conflicts_with(&rpc.file(&transfer("1")).await));
-    assert_eq!(rpc.meaning(NOTIFICATION, &answer(204, JSON, "")).await, Some(Store));
+    assert_eq!(rpc.meaning(NOTIFICATION, &response(204, JSON, "")).await, Some(Store));
     let (status, _) = rpc.refusal(NOTIFICATION, 409, "in-progress").await.expect("written");
     assert_eq!(status, 409);
 }
@@ -55,14 +55,14 @@ async fn an_error_counts_by_its_code() {
         (200, r#"{"id":1,"result":1,"error":{"code":-32602}}"#.into(), Some(Unknown)),
         (200, result("1", r#"{"resultType":"input_required"}"#), Some(Store)),
     ] {
-        let meaning = rpc.meaning(&transfer("1"), &answer(status, JSON, &body)).await;
+        let meaning = rpc.meaning(&transfer("1"), &response(status, JSON, &body)).await;
         assert_eq!(meaning, expected, "{status} {body}");
     }
 }
 
 #[tokio::test]
 async fn a_stream_may_have_many_responses_to_one_call() {
-    let (request, update) = (post(&[], &transfer("1")), answer(200, EVENTS, &result("1", "{}")));
+    let (request, update) = (post(&[], &transfer("1")), response(200, EVENTS, &result("1", "{}")));
     let said = json_rpc().await.0.interpret(&request, &update).await.expect("no failure");
     assert_eq!(said.map(|said| (said.meaning, said.is_last)), Some((Store, false)));
 }

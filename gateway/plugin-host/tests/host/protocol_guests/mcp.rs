@@ -126,7 +126,7 @@ async fn a_body_that_a_server_might_read_otherwise_is_refused() {
 }
 
 #[tokio::test]
-async fn only_an_answer_that_proves_that_the_tool_did_not_run_frees_the_key() {
+async fn only_a_response_that_proves_that_the_tool_did_not_run_frees_the_key() {
     let mcp = mcp().await;
     for (status, body, expected) in [
         (200, result("1", r#"{"isError":true}"#), Some(Store)),
@@ -155,10 +155,10 @@ async fn only_an_answer_that_proves_that_the_tool_did_not_run_frees_the_key() {
         (500, error("1", -32603, "Internal error"), None),
         (429, String::new(), None),
     ] {
-        let meaning = mcp.meaning(&book("1"), &answer(status, JSON, &body)).await;
+        let meaning = mcp.meaning(&book("1"), &response(status, JSON, &body)).await;
         assert_eq!(meaning, expected, "{status} {body}");
     }
-    let too_large = Arc::new(Answer { status: 200, ..Answer::default() });
+    let too_large = Arc::new(Response { status: 200, ..Response::default() });
     assert_eq!(mcp.meaning(&book("1"), &too_large).await, Some(Store));
 }
 
@@ -180,7 +180,7 @@ async fn a_stream_ends_with_the_response_and_is_unknown_without_it() {
         ("{\"id\":1,\"result\":{".into(), Some((Unknown, false))),
         (String::new(), Some((Unknown, true))),
     ] {
-        let said = mcp.0.interpret(&request, &answer(200, EVENTS, &message)).await.expect("said");
+        let said = mcp.0.interpret(&request, &response(200, EVENTS, &message)).await.expect("said");
         assert_eq!(said.map(|said| (said.meaning, said.is_last)), expected, "{message}");
     }
 }
@@ -194,11 +194,11 @@ async fn a_replay_has_the_id_and_the_progress_token_of_the_retry() {
     for id in ["123456789012345678901234567890", r#""\u00e9\"""#, "1.0"] {
         for kind in [JSON, EVENTS] {
             let replay =
-                mcp.replay(&first, &book(id), &answer(200, kind, &result("1", &value))).await;
+                mcp.replay(&first, &book(id), &response(200, kind, &result("1", &value))).await;
             assert!(replay == Some(result(id, &value)), "{id} {kind}");
         }
     }
-    let event = |message: &str| answer(200, EVENTS, message);
+    let event = |message: &str| response(200, EVENTS, message);
     let retry = tool("2", "book", "{}", r#","_meta":{"progressToken":"t"}"#);
     assert_eq!(mcp.replay(&first, &retry, &event(&progress("1"))).await, Some(progress(r#""t""#)));
     assert_eq!(mcp.replay(&first, &book("2"), &event(&progress("1"))).await, None);
@@ -217,7 +217,7 @@ async fn a_replay_never_has_the_session_of_the_first_caller() {
     let mcp = mcp().await;
     let about = Replay { remembered: Bytes::new(), is_live: false };
     for (kind, body) in [(JSON, result("1", "{}")), (EVENTS, String::new())] {
-        let mut stored = Arc::into_inner(answer(200, kind, &body)).expect("one owner");
+        let mut stored = Arc::into_inner(response(200, kind, &body)).expect("one owner");
         stored.headers.insert("mcp-session-id", http::HeaderValue::from_static("first"));
         let stored = Arc::new(stored);
         for session in [Some(&b"second"[..]), None] {

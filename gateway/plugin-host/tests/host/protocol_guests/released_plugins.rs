@@ -1,4 +1,4 @@
-//! The released plugins of interfaces 1.2 and 1.3, in `tests/plugins/released`. Never change a file there, or an answer
+//! The released plugins of interfaces 1.2 and 1.3, in `tests/plugins/released`. Never change a file there, or a response
 //! here, to pass this test: running systems would break.
 
 use std::path::Path;
@@ -30,11 +30,11 @@ async fn a_released_protocol_plugin_files_interprets_refuses_and_adapts() {
     let transfer = |id: &str| call(id, "transfer", r#"["k",5]"#);
     let (first, retry) = (transfer("1"), transfer("2"));
     assert_eq!(plugin.file(&first).await.key(), "k");
-    let invalid = answer(200, JSON, &error("1", -32602, "no such account"));
+    let invalid = response(200, JSON, &error("1", -32602, "no such account"));
     assert_eq!(plugin.meaning(&first, &invalid).await, Some(Meaning::Release));
     let (_, refusal) = plugin.refusal(&retry, 409, "in-progress").await.expect("written");
     assert!(refusal.contains(r#""id":2"#) && refusal.contains("in-progress"), "{refusal}");
-    let stored = answer(200, JSON, &result("1", "true"));
+    let stored = response(200, JSON, &result("1", "true"));
     assert_eq!(plugin.replay(&first, &retry, &stored).await, Some(result("2", "true")));
 }
 
@@ -49,7 +49,7 @@ async fn a_released_plugin_reads_whole_requests_and_responses() {
         );
     }
     let meaning = async |last_line: &str| {
-        let response = answer(503, "text/plain", &after_100_kb(last_line));
+        let response = response(503, "text/plain", &after_100_kb(last_line));
         let said = plugin.0.settle(&post(&[], "batch-7"), &response).await.expect("no failure");
         said.map(|said| said.meaning)
     };

@@ -47,7 +47,7 @@ async fn a_retry_with_a_new_message_id_gets_a_reply_that_relates_to_it() {
         let header = format!("<a:RelatesTo>urn:other</a:RelatesTo>{relates_to}");
         envelope(SOAP_1_1, &header, "<Paid>urn:1</Paid>")
     };
-    let stored = answer(200, XML, &reply("<a:RelatesTo> urn:1 </a:RelatesTo>"));
+    let stored = response(200, XML, &reply("<a:RelatesTo> urn:1 </a:RelatesTo>"));
     let expected = reply("<a:RelatesTo>urn:2?a&amp;b</a:RelatesTo>");
     assert_eq!(soap.replay(&first, &retry, &stored).await, Some(expected));
     assert_eq!(soap.replay(&first, &payment(""), &stored).await, Some(reply("")));
@@ -78,11 +78,11 @@ async fn a_fault_counts_by_its_code() {
         (200, envelope(SOAP_1_1, "", "<Paid><s:Fault/></Paid>"), None),
         (502, "<html>".into(), None),
     ] {
-        let meaning = soap.meaning(&payment("1"), &answer(status, XML, &body)).await;
+        let meaning = soap.meaning(&payment("1"), &response(status, XML, &body)).await;
         assert_eq!(meaning, expected, "{body}");
     }
     let releasing = Guest::load("oncegate-soap", r#"{"sender_faults":"release"}"#).await;
-    let fault = answer(500, XML, &old("s:Client"));
+    let fault = response(500, XML, &old("s:Client"));
     assert_eq!(releasing.meaning(&payment("1"), &fault).await, Some(Release));
 }
 

@@ -21,11 +21,11 @@ use crate::responses::problem_form::{
 };
 use crate::responses::rpc_status::RpcStatus;
 use crate::responses::settle::{SettleTable, StatusPattern};
-use crate::responses::stream::{ClientStreams, OnDisconnect, StreamSettings, StreamedAnswers};
+use crate::responses::stream::{ClientStreams, OnDisconnect, StreamSettings, StreamedResponses};
 use crate::routes::guard::{InFlight, MissingKey, Mode, OnPluginError, OnStoreError};
 use crate::routes::key_rule::ScopeSource;
 use crate::routes::probe::{
-    Probe, ProbeAnswer, ProbeHeader, ProbeRule, ProbeRules, ProbeSource, ProbeValue,
+    Probe, ProbeHeader, ProbeResponse, ProbeRule, ProbeRules, ProbeSource, ProbeValue,
 };
 use crate::routes::scope_fallback::ScopeFallback;
 use crate::routes::template::{Piece, Template};
@@ -99,7 +99,7 @@ structs! {
         "require_evidence": require_evidence, "release_refusals": release_refusals,
     }
     "Probe": Probe {
-        "asking": asking, "headers": headers, "timeout": timeout, "after": after, "answer": answer,
+        "asking": asking, "headers": headers, "timeout": timeout, "after": after, "answer": response,
         "tries": tries, "pause": pause,
     }
     "ProbeRules": ProbeRules {
@@ -110,7 +110,7 @@ structs! {
     "Template": Template { "pieces": pieces }
     "JsonPointer": JsonPointer { "text": text, "steps": steps }
     "StreamSettings": StreamSettings {
-        "answers": answers, "on_disconnect": on_disconnect, "continue_for": continue_for,
+        "answers": responses, "on_disconnect": on_disconnect, "continue_for": continue_for,
         "continue_size": continue_size, "idle_timeout": idle_timeout,
         "client_streams": client_streams,
     }
@@ -141,12 +141,12 @@ enums! {
     StatusPattern { "Code": Code(status), "Class": Class(digit) }
     Meaning { "Store": Store, "Release": Release, "Unknown": Unknown }
     ProbeSource { "Route": Route(rules), "Plugin": Plugin(name) }
-    ProbeAnswer { "Probe": Probe, "Nothing": Nothing }
+    ProbeResponse { "Probe": Probe, "Nothing": Nothing }
     Piece {
         "Text": Text(text), "Key": Key, "QuotedKey": QuotedKey, "Scope": Scope, "Fence": Fence,
         "Operation": Operation, "Secret": Secret(name),
     }
-    StreamedAnswers { "ByType": ByType, "All": All, "None": None }
+    StreamedResponses { "ByType": ByType, "All": All, "None": None }
     OnDisconnect { "Continue": Continue, "Cancel": Cancel }
     ClientStreams { "Buffer": Buffer, "Refuse": Refuse }
     HeaderPattern { "Exact": Exact(name), "Around": Around { "prefix": prefix, "suffix": suffix } }

@@ -77,7 +77,7 @@ impl Node {
     pub(super) async fn resolve_unknown(&self) -> usize {
         let scan = self.gateway.store.list(None, usize::MAX, ScanFilter::Unknown);
         let unknown = scan.await.expect("a store in memory").records;
-        let completed = Found::Completed { status: 201, answer: None };
+        let completed = Found::Completed { status: 201, response: None };
         let records = unknown.into_iter().map(|(id, record)| (id, record, completed.clone()));
 
         let author = Author { by: "ana".to_owned(), note: None };

@@ -10,7 +10,7 @@ use super::{BodyLimit, Problem, Unproven};
 
 const NOT_EXECUTED: &str = "Nothing was executed.";
 const RETRY: &str = "Nothing was executed. Retry with the same key.";
-const ANSWER_LOST: &str = "The operation was executed, but its response was lost. It will not be \
+const RESPONSE_LOST: &str = "The operation was executed, but its response was lost. It will not be \
                            executed again. Look up its result.";
 const NOT_ALLOWED: &str = "Nothing was executed. The name of the upstream leads to a private address. The \
                            operator of this gateway can allow it in the policy (`allow_addresses`).";
@@ -31,7 +31,7 @@ impl Problem {
                 return unknown(*reason).into();
             }
             Self::AnswerNotKept(Some(status)) => return executed(*status).into(),
-            Self::AnswerNotKept(None) => ANSWER_LOST,
+            Self::AnswerNotKept(None) => RESPONSE_LOST,
             Self::AnswerWithheld(why) => return withheld(*why).into(),
             Self::ScopeMissing(source) => {
                 return format!("The request has no {source}, which says whose key it is.").into();

@@ -23,7 +23,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 pub(crate) use self::reservation::{ClaimedRecord, Reservation, WriteResult, release_later};
-use self::reservation::{PendingFinish, answer_bytes, first_renewal};
+use self::reservation::{PendingFinish, first_renewal, response_bytes};
 use crate::exchange::gateway::Gateway;
 use crate::records::overload::Charge;
 use crate::telemetry::metrics::Violation;
@@ -151,7 +151,7 @@ impl Dispatched {
         now
     }
 
-    /// Replaces the memory that is kept for the answer until it is stored.
+    /// Replaces the memory that is kept for the response until it is stored.
     pub(crate) fn hold(&mut self, memory: Option<Charge>) {
         if let Some(reservation) = &mut self.0 {
             reservation.memory = memory;
@@ -194,7 +194,7 @@ impl Dispatched {
     /// bounds each write ahead of it.
     pub(crate) async fn finish(mut self, ending: Ending) -> WriteResult {
         let overload = &self.reservation().gateway.overload;
-        let bytes = answer_bytes(&ending);
+        let bytes = response_bytes(&ending);
         let memory = overload.copy_of(bytes);
         self.hold(memory);
         let Reservation { gateway, memory, .. } = self.reservation();
@@ -256,7 +256,7 @@ impl Dispatched {
 fn release_detached(reservation: Box<Reservation>) -> JoinHandle<()> {
     let tasks = reservation.gateway.tasks.clone();
     let Some(reason) = reservation.doubt else { return tasks.spawn(reservation.release()) };
-    let finishing = PendingFinish::begin(reservation, Ending::Unknown { reason, answer: None });
+    let finishing = PendingFinish::begin(reservation, Ending::Unknown { reason, response: None });
     tasks.spawn(async move {
         finishing.finish(None).await;
     })
@@ -282,7 +282,8 @@ impl Drop for Dispatched {
         };
         tracing::warn!(identity = reservation.identities(), operation = %reservation.operation, reason = reason.as_str(), "execution marked unknown: its request was dropped before the response came");
         let tasks = reservation.gateway.tasks.clone();
-        let finishing = PendingFinish::begin(reservation, Ending::Unknown { reason, answer: None });
+        let finishing =
+            PendingFinish::begin(reservation, Ending::Unknown { reason, response: None });
         tasks.spawn(finishing.finish(None));
     }
 }

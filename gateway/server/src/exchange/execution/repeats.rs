@@ -117,15 +117,15 @@ pub(crate) fn may_give_way(keyed: &Keyed, identity: &Identity, verdict: &Reserve
 /// What to do about `record`, which was read after it refused the request with `verdict`.
 pub(crate) fn judge(keyed: &Keyed, verdict: ReserveVerdict, record: &Record) -> Action {
     let (Some(recalled), Some(finished)) = (&keyed.deliveries, Finished::of(&verdict)) else {
-        return Action::Answer(verdict);
+        return Action::Respond(verdict);
     };
-    // The other half of a double click has replaced the record. This request gets that execution's answer.
+    // The other half of a double click has replaced the record. This request gets that execution's response.
     let Some(now) = finished.store_time(record) else { return Action::Repeat };
     let only_consecutive =
         keyed.buffered.context.guard().only_consecutive && !keyed.plan.is_never_a_repeat;
     let execution = owner::execution_of(&record.claim.owner);
     let evidence = recalled.seen.evidence(&execution, record, now, only_consecutive);
-    evidence.map_or(Action::Answer(verdict), Action::Replace)
+    evidence.map_or(Action::Respond(verdict), Action::Replace)
 }
 
 /// Notes that the client is about to receive the outcome that is stored under `identity`.
@@ -148,7 +148,7 @@ pub(crate) async fn note_replay(keyed: &Keyed, identity: &Identity, finished: Fi
     }
 }
 
-/// What becomes of the answer of an execution.
+/// What becomes of the response of an execution.
 #[derive(Clone, Copy)]
 pub(crate) enum Delivery {
     /// The client gets the response, which is stored for this time.

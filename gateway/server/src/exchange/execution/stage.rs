@@ -123,7 +123,7 @@ impl Keyed {
 /// After step 4: either the request may execute, or it already has its reply.
 pub(crate) enum Decided {
     Execute(Granted),
-    /// Another execution has the key. The reply is its answer, or says what state it is in.
+    /// Another execution has the key. The reply is its response, or says what state it is in.
     Answered(Box<Reply>),
 }
 
@@ -150,11 +150,11 @@ pub(crate) enum CallOutcome {
     NeverSent(Unreachable),
     /// Nothing was sent: the lease ended during the wait for a connection.
     LeaseRanOut,
-    /// The request may have been processed, and there is no complete answer.
+    /// The request may have been processed, and there is no complete response.
     Ambiguous(UnknownReason),
-    /// A complete, buffered answer.
+    /// A complete, buffered response.
     Whole { head: Box<http::response::Parts>, body: Bytes, trailers: Option<Box<http::HeaderMap>> },
-    /// An answer that is too large to be stored. It is passed on to the client.
+    /// A response that is too large to be stored. It is passed on to the client.
     TooLarge { head: Box<http::response::Parts>, body: Body },
     /// A stream that has ended. `body` is `None` if it is too large to be stored.
     Streamed {
@@ -172,14 +172,14 @@ pub(crate) struct Recorded {
     pub(crate) content: ReplyContent,
     /// The retention, if the execution is finished and stored.
     pub(crate) kept_for: Option<Duration>,
-    /// Whether the upstream may have made the answer for an earlier request, and kept it with its receipt.
+    /// Whether the upstream may have made the response for an earlier request, and kept it with its receipt.
     pub(crate) may_be_found: bool,
 }
 
 /// What the client gets.
 pub(crate) enum ReplyContent {
-    /// The upstream's answer.
-    Answer(Box<http::response::Parts>, Body),
+    /// The upstream's response.
+    Response(Box<http::response::Parts>, Body),
     /// A problem of the gateway.
     Problem(Problem),
 }

@@ -9,11 +9,11 @@ use http::{HeaderMap, HeaderValue, Response, header};
 use oncegate_core::UnknownReason;
 use oncegate_http::upstream::{CallError, LeaseEnd, LossCause, ResponseBody};
 use oncegate_policy::definitions::Protocol as HttpVersion;
-use oncegate_policy::responses::StreamedAnswers;
+use oncegate_policy::responses::StreamedResponses;
 use oncegate_policy::routes::Guard;
 use tokio::time::Instant;
 
-use super::answer_reader::{read, read_large, unasked_bytes};
+use super::response_reader::{read, read_large, unasked_bytes};
 use crate::base::framing::Framing;
 use crate::base::framing::text::TextFormat;
 use crate::exchange::execution::permit::Dispatched;
@@ -76,7 +76,7 @@ pub(crate) fn offer_trailers(context: &Context, headers: &mut HeaderMap) {
     }
 }
 
-/// Sends the request and reads the answer. `timeout` covers both. Of a stream only the head is read, and
+/// Sends the request and reads the response. `timeout` covers both. Of a stream only the head is read, and
 /// the call continues.
 async fn call(
     context: &Context,
@@ -124,10 +124,10 @@ pub(crate) fn is_stream(guard: &Guard, response: &Response<impl hyper::body::Bod
     };
     let has_body = response.status().is_success() && !response.body().is_end_stream();
     has_body
-        && match guard.stream.answers {
-            StreamedAnswers::ByType => is_by_type(),
-            StreamedAnswers::All => true,
-            StreamedAnswers::None => false,
+        && match guard.stream.responses {
+            StreamedResponses::ByType => is_by_type(),
+            StreamedResponses::All => true,
+            StreamedResponses::None => false,
         }
 }
 

@@ -221,7 +221,7 @@ async fn all_fingerprints(input: Input<'_>) -> Result<Vec<(Identity, Fingerprint
 /// The request with its trailing slash added or removed, if the same route matches that path.
 ///
 /// Many frameworks redirect `/orders` to `/orders/` with a 307, or the reverse, and run the
-/// operation there. A client that loses the second answer starts at `/orders` again. A mismatch
+/// operation there. A client that loses the second response starts at `/orders` again. A mismatch
 /// would tell it to use a new key, and that would create a second order.
 fn redirected(context: &Context, view: &plugin_host::Request) -> Option<Arc<plugin_host::Request>> {
     let path = other_spelling(&view.path)?;

@@ -144,9 +144,9 @@ impl CorsRequest {
         let timeout = pin!(sleep_until(deadline));
         let sent = gateway.upstream.send_buffered(upstream, &parts, &nothing, timeout, None).await;
         // A 5xx probably comes from a proxy, and says nothing about the origin.
-        let answer = sent.ok().filter(|answer| !answer.status().is_server_error())?;
-        let grant = CorsGrant::of(answer.headers(), &self.origin);
-        Some(grant.filter(|_| answer.status().is_success()))
+        let response = sent.ok().filter(|response| !response.status().is_server_error())?;
+        let grant = CorsGrant::of(response.headers(), &self.origin);
+        Some(grant.filter(|_| response.status().is_success()))
     }
 
     /// A grant holds only for one origin, method, host and path.

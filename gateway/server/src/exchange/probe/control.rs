@@ -33,7 +33,7 @@ pub(super) fn round_timeout(probe: &Probe) -> Duration {
     probe.timeout * ROUND.len() as u32
 }
 
-/// Finishes a round whose first answer was "never happened". It ends at the first answer that disagrees.
+/// Finishes a round whose first response was "never happened". It ends at the first response that disagrees.
 /// `kind` is that of the unknown request, if it is known.
 pub(super) async fn confirm(
     probe: &Probe,

@@ -153,11 +153,11 @@ pub(super) async fn probe_once(
             );
             Err(Inconclusive::NoScope)
         }
-        Meaning::Definite(Resolution::Done(answer)) => {
-            Ok(Found::Completed { status: answer.status, answer: Some(answer) })
+        Meaning::Definite(Resolution::Done(response)) => {
+            Ok(Found::Completed { status: response.status, response: Some(response) })
         }
         Meaning::Definite(Resolution::DoneNotKept { status }) => {
-            Ok(Found::Completed { status, answer: None })
+            Ok(Found::Completed { status, response: None })
         }
         Meaning::Definite(Resolution::NeverHappened | Resolution::Forgotten) => Ok(absence),
         Meaning::StillUnknown(why) => Err(why),
@@ -166,7 +166,7 @@ pub(super) async fn probe_once(
         gateway.probes.controls.add(context.operation(), kind, query.asked, subject.fence);
     }
     let (result, is_done) = match found {
-        Ok(found @ Found::Completed { answer: Some(_), .. })
+        Ok(found @ Found::Completed { response: Some(_), .. })
             if matches!(asker, Asker::Background { .. }) =>
         {
             store_unless_erased(context, subject, found).await
@@ -214,8 +214,8 @@ async fn store_unless_erased(
     let Ok(is_erased) = intervention::was_erased(records, &identity, fence).await else {
         return (found.outcome(), false);
     };
-    if let Found::Completed { answer, .. } = &mut found {
-        answer.take_if(|_| is_erased);
+    if let Found::Completed { response, .. } = &mut found {
+        response.take_if(|_| is_erased);
     }
     let stored = store(context, subject, found).await;
     // An erasure may have come while the write was on its way.

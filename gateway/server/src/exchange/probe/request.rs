@@ -10,7 +10,7 @@ use oncegate_core::{Fence, Resolution};
 use oncegate_http::upstream::CallError;
 use oncegate_plugin_host::{self as plugin_host, Plugin};
 use oncegate_policy::routes::{
-    Piece, Probe, ProbeAnswer, ProbeHeader, ProbeRule, ProbeRules, ProbeSource, ProbeValue,
+    Piece, Probe, ProbeHeader, ProbeResponse, ProbeRule, ProbeRules, ProbeSource, ProbeValue,
     ScopeSource, Template, is_probe_failure,
 };
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -19,11 +19,11 @@ use tokio::time::{Instant, sleep_until};
 use crate::base::blocking_pool::is_large;
 use crate::base::json_text::JsonText;
 use crate::base::key_shape::is_random;
-use crate::exchange::answer::stored_answer::to_stored;
 use crate::exchange::execution::stage::CallOutcome;
-use crate::exchange::forward::{answer_reader, quoted};
+use crate::exchange::forward::{quoted, response_reader};
 use crate::exchange::request::context::Context;
-use crate::exchange::request::protocol::answer_of;
+use crate::exchange::request::protocol::response_of;
+use crate::exchange::response::stored_response::to_stored;
 use crate::records::label::KeptKey;
 use crate::telemetry::recording::ProbeCapture;
 
@@ -35,11 +35,11 @@ pub(crate) struct ProbeQuery {
     /// only one.
     pub(crate) asked: KeptKey,
     pub(crate) fence: Fence,
-    /// Takes the answer if an operator is recording.
+    /// Takes the response if an operator is recording.
     pub(crate) probed: ProbeCapture,
 }
 
-/// What builds the probe request and interprets its answer.
+/// What builds the probe request and interprets its response.
 enum Prober<'a> {
     /// The rules of the route.
     Rules(&'a ProbeRules),
@@ -47,7 +47,7 @@ enum Prober<'a> {
     Plugin(&'a Arc<Plugin>, plugin_host::Question),
 }
 
-/// What an answer means.
+/// What a response means.
 #[derive(Debug)]
 pub(crate) enum Meaning {
     /// What the upstream says about the execution.
@@ -58,11 +58,11 @@ pub(crate) enum Meaning {
 /// Why a probe left a key unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Inconclusive {
-    /// No rule matches the answer, which has this status.
+    /// No rule matches the response, which has this status.
     NoRule(u16),
     /// Rules for both outcomes match it.
     Contradiction,
-    /// The upstream was not reached, or its answer was incomplete or late.
+    /// The upstream was not reached, or its response was incomplete or late.
     NoAnswer,
     /// The key or the scope cannot be put into the request without changing its meaning.
     NotAskable,
@@ -123,7 +123,7 @@ impl<'a> Prober<'a> {
         }
     }
 
-    /// Interprets the answer. `body` is `None` if it was too large to read.
+    /// Interprets the response. `body` is `None` if it was too large to read.
     async fn judge(
         &self,
         query: &ProbeQuery,
@@ -138,7 +138,7 @@ impl<'a> Prober<'a> {
         if is_probe_failure(status) {
             return Meaning::StillUnknown(Inconclusive::NoAnswer);
         }
-        match plugin.judge(about, &answer_of(head, body.cloned())).await {
+        match plugin.judge(about, &response_of(head, body.cloned())).await {
             Ok(plugin_host::Finding::Completed) => {
                 Meaning::Definite(Resolution::DoneNotKept { status })
             }
@@ -227,10 +227,10 @@ async fn try_send(
         }
     };
     let limit = context.guard().max_answer;
-    let read = tokio::time::timeout_at(deadline, answer_reader::read(response, limit));
+    let read = tokio::time::timeout_at(deadline, response_reader::read(response, limit));
     match read.await {
         Ok(CallOutcome::Whole { head, body, trailers }) => {
-            query.probed.set_answer(&head, Some(&body));
+            query.probed.set_response(&head, Some(&body));
             let found = match is_large(&body) {
                 true => {
                     let judging = Box::pin(judge_on_pool(probe, query, &head, &body));
@@ -240,11 +240,11 @@ async fn try_send(
                 }
                 false => prober.judge(query, &head, Some(&body)).await,
             };
-            let answer = || {
+            let response = || {
                 let request = http::HeaderMap::new();
                 Resolution::Done(to_stored(context, &request, &head, &body, trailers.as_deref()))
             };
-            Ok(keep_answer(probe, found, answer))
+            Ok(keep_response(probe, found, response))
         }
         // The body is not read and cannot be stored, but the status may be enough.
         Ok(CallOutcome::TooLarge { head, .. } | CallOutcome::Streamed { head, .. }) => {
@@ -262,29 +262,33 @@ async fn judge_on_pool(
     head: &http::response::Parts,
     body: &Bytes,
 ) -> Result<Meaning, Inconclusive> {
-    let blocking_pool = &query.context.gateway.answer_pool;
+    let blocking_pool = &query.context.gateway.response_pool;
     let probe = probe.clone();
     let query = query.clone();
     let head = head.clone();
     let body = body.clone();
     let judging = async move {
-        let _room = query.context.gateway.overload.answer_readers.room(|| body.len()).await;
+        let _room = query.context.gateway.overload.response_readers.room(|| body.len()).await;
         Ok(Prober::of(&probe, &query)?.judge(&query, &head, Some(&body)).await)
     };
     blocking_pool.run(judging).await
 }
 
 /// If the execution completed and the policy says so, the probe's response is stored as the operation's response.
-fn keep_answer(probe: &Probe, finding: Meaning, answer: impl FnOnce() -> Resolution) -> Meaning {
-    match (finding, probe.answer) {
-        (Meaning::Definite(Resolution::DoneNotKept { .. }), ProbeAnswer::Probe) => {
-            Meaning::Definite(answer())
+fn keep_response(
+    probe: &Probe,
+    finding: Meaning,
+    response: impl FnOnce() -> Resolution,
+) -> Meaning {
+    match (finding, probe.response) {
+        (Meaning::Definite(Resolution::DoneNotKept { .. }), ProbeResponse::Probe) => {
+            Meaning::Definite(response())
         }
-        (finding, ProbeAnswer::Probe | ProbeAnswer::Nothing) => finding,
+        (finding, ProbeResponse::Probe | ProbeResponse::Nothing) => finding,
     }
 }
 
-/// Interprets an answer by the route's rules. If two rules disagree, the key stays unknown.
+/// Interprets a response by the route's rules. If two rules disagree, the key stays unknown.
 fn judge(rules: &ProbeRules, status: u16, body: Option<&[u8]>) -> Meaning {
     let document = body.and_then(JsonText::parse);
     let fits = |rule: &ProbeRule| {
@@ -406,7 +410,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_means_what_the_rules_say_and_nothing_else() {
+    fn a_response_means_what_the_rules_say_and_nothing_else() {
         use StatusPattern::{Class, Code};
         let succeeded = rule(Code(200), Some(("/payments/0/status", json!("succeeded"))));
         let failed = rule(Code(200), Some(("/payments/0/status", json!("failed"))));

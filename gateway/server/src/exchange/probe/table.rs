@@ -58,7 +58,7 @@ pub(crate) struct Origin {
     pub(crate) kind: Option<Kind>,
     /// See [`oncegate_core::evidence::AskedKey`].
     pub(crate) needs_no_label: bool,
-    /// Takes the answer if an operator is recording.
+    /// Takes the response if an operator is recording.
     pub(crate) probed: ProbeCapture,
 }
 
@@ -325,7 +325,7 @@ mod tests {
         let start = Instant::now();
         let lease = SECOND * 10;
         let time = |after: u32, state| clock.time_at(start + SECOND * after, &record(state), lease);
-        let unknown = |at| State::Unknown { at, reason: UnknownReason::LeaseOver, answer: None };
+        let unknown = |at| State::Unknown { at, reason: UnknownReason::LeaseOver, response: None };
         assert_eq!(time(0, State::Dispatched { lease_until: at(115) }), at(105));
         assert_eq!(time(2, State::Dispatched { lease_until: at(115) }), at(107));
         assert_eq!(time(3, unknown(at(120))), at(120));

@@ -17,11 +17,11 @@ use super::success::shows_success;
 use super::todays_route::is_sent_again;
 use crate::base::outcome::Outcome;
 use crate::base::problem::Problem;
-use crate::exchange::answer::settle::{self, Disposition, UpstreamAnswer};
 use crate::exchange::execution::permit::Dispatched;
 use crate::exchange::execution::stage::Keyed;
 use crate::exchange::request::protocol::Finding;
 use crate::exchange::request::reply::Reply;
+use crate::exchange::response::settle::{self, Disposition, UpstreamResponse};
 
 const TOO_MANY_REQUESTS: u16 = 429;
 
@@ -29,25 +29,25 @@ const TOO_MANY_REQUESTS: u16 = 429;
 pub(crate) async fn disposition(
     keyed: &Keyed,
     permit: &Dispatched,
-    answer: UpstreamAnswer<'_>,
+    response: UpstreamResponse<'_>,
     usual: Disposition,
 ) -> Disposition {
     if keyed.plan.receipts.is_none() {
         return usual;
     }
-    // The upstream keeps a confirmed answer, whatever its status, and would only give it again.
-    if is_confirmed(keyed, permit, &answer.head.headers) {
+    // The upstream keeps a confirmed response, whatever its status, and would only give it again.
+    if is_confirmed(keyed, permit, &response.head.headers) {
         note_confirmation(&keyed.buffered);
         return Disposition { meaning: Meaning::Store, ..usual };
     }
     let has_acted = usual.meaning == Meaning::Store
-        && permit.renewing(pin!(shows_success(&keyed.buffered, answer, usual.finding))).await;
+        && permit.renewing(pin!(shows_success(&keyed.buffered, response, usual.finding))).await;
     if has_acted {
         Box::pin(distrust(keyed, permit)).await;
     }
     // A proxy that retries may respond with 429 or 5xx after the upstream has committed. The client's retry then
     // needs this execution's serial (see `header.rs`), so the record that has it must not be released.
-    let status = answer.head.status;
+    let status = response.head.status;
     let needs_record = usual.meaning == Meaning::Release
         && !permit.reservation().serials.is_empty()
         && (status == TOO_MANY_REQUESTS || status.is_server_error())
@@ -60,7 +60,7 @@ pub(crate) async fn disposition(
     }
 }
 
-/// The outcome that is announced before the body of an answer has ended.
+/// The outcome that is announced before the body of a response has ended.
 pub(crate) fn outcome_by_head(keyed: &Keyed, permit: &Dispatched, head: &Parts) -> Outcome {
     let request = &keyed.buffered;
     if is_confirmed(keyed, permit, &head.headers) {
@@ -72,7 +72,7 @@ pub(crate) fn outcome_by_head(keyed: &Keyed, permit: &Dispatched, head: &Parts) 
     }
 }
 
-/// The outcome of a request that ends now without a final answer.
+/// The outcome of a request that ends now without a final response.
 pub(crate) fn open_outcome(keyed: &Keyed, permit: &Dispatched) -> Outcome {
     match is_sent_again(keyed, permit) {
         true => Outcome::Unconfirmed,
@@ -83,10 +83,10 @@ pub(crate) fn open_outcome(keyed: &Keyed, permit: &Dispatched) -> Outcome {
 /// Handles a stream that has broken off. In plain HTTP its head alone shows a success, so a missing confirmation
 /// ends the trust in the route's receipts.
 pub(crate) async fn stream_cut(keyed: &Keyed, permit: &Dispatched, head: &Parts) {
-    let answer = UpstreamAnswer::new(head, None, None, None);
+    let response = UpstreamResponse::new(head, None, None, None);
     if keyed.plan.receipts.is_some()
         && !is_confirmed(keyed, permit, &head.headers)
-        && shows_success(&keyed.buffered, answer, Finding::Nothing).await
+        && shows_success(&keyed.buffered, response, Finding::Nothing).await
     {
         distrust(keyed, permit).await;
     }
@@ -101,14 +101,14 @@ pub(crate) async fn stream_cut(keyed: &Keyed, permit: &Dispatched, head: &Parts)
 pub(crate) fn may_be_found(
     keyed: &Keyed,
     permit: &Dispatched,
-    answer: &HeaderMap,
+    response: &HeaderMap,
     finding: Option<Finding>,
 ) -> bool {
     keyed.buffered.context.protocol().plugin().is_some()
-        && is_confirmed(keyed, permit, answer)
+        && is_confirmed(keyed, permit, response)
         && (permit.reservation().doubt.is_some()
             || finding.map_or_else(
-                || has_storable_length(keyed, answer),
+                || has_storable_length(keyed, response),
                 |finding| {
                     matches!(finding, Finding::Unanswered | Finding::Plugin(Meaning::Unknown))
                 },
@@ -118,10 +118,10 @@ pub(crate) fn may_be_found(
 /// The reply to a request that was sent with its receipt while the store was unavailable, and so has no record.
 /// `reply` has the upstream's headers.
 pub(crate) fn without_store(keyed: &Keyed, reply: Reply) -> Result<Reply, Problem> {
-    let answer = reply.response.headers();
-    match confirmation(keyed, &[], answer) {
+    let response = reply.response.headers();
+    match confirmation(keyed, &[], response) {
         Confirmation::OtherRequest => Err(Problem::KeyReused),
-        Confirmation::Confirmed if has_storable_length(keyed, answer) => {
+        Confirmation::Confirmed if has_storable_length(keyed, response) => {
             Ok(reply.adapted_by(keyed.buffered.context.protocol().plugin()))
         }
         Confirmation::Confirmed
@@ -131,9 +131,9 @@ pub(crate) fn without_store(keyed: &Keyed, reply: Reply) -> Result<Reply, Proble
     }
 }
 
-fn has_storable_length(keyed: &Keyed, answer: &HeaderMap) -> bool {
+fn has_storable_length(keyed: &Keyed, response: &HeaderMap) -> bool {
     let length =
-        answer.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse::<usize>().ok());
+        response.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse::<usize>().ok());
     length.is_some_and(|length| length <= keyed.buffered.context.guard().max_answer)
 }
 

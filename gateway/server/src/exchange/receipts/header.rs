@@ -18,12 +18,12 @@ use crate::exchange::execution::stage::Keyed;
 use crate::exchange::keys::lookup::Receipt;
 use crate::records::label::Serial;
 
-/// What an answer says about the receipts.
+/// What a response says about the receipts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Confirmation {
-    /// The answer is the one that the upstream keeps for this request.
+    /// The response is the one that the upstream keeps for this request.
     Confirmed,
-    /// The upstream has the id with another digest: the answer is that of another request.
+    /// The upstream has the id with another digest: the response is that of another request.
     OtherRequest,
     /// The response names the receipt of a key from the content, and not that of this execution.
     OtherExecution,
@@ -31,7 +31,7 @@ pub(super) enum Confirmation {
     /// request has a serial only during an overlap, or if it took over a record of 0.5.0, which mistook some ids
     /// for content.
     EarlierAttempt,
-    /// The answer names none of the ids.
+    /// The response names none of the ids.
     Missing,
 }
 
@@ -54,15 +54,19 @@ pub(super) fn attach_for_repeat(keyed: &mut Keyed, serials: &[Serial]) {
     keyed.buffered.parts.headers.insert(headers::RECEIPT, value);
 }
 
-pub(super) fn is_confirmed(keyed: &Keyed, permit: &Dispatched, answer: &HeaderMap) -> bool {
-    confirmation(keyed, &permit.reservation().serials, answer) == Confirmation::Confirmed
+pub(super) fn is_confirmed(keyed: &Keyed, permit: &Dispatched, response: &HeaderMap) -> bool {
+    confirmation(keyed, &permit.reservation().serials, response) == Confirmation::Confirmed
 }
 
 /// Compares the receipts in the response with the request's. Case is ignored, because databases may change the
 /// case of hexadecimal digits.
-pub(super) fn confirmation(keyed: &Keyed, serials: &[Serial], answer: &HeaderMap) -> Confirmation {
+pub(super) fn confirmation(
+    keyed: &Keyed,
+    serials: &[Serial],
+    response: &HeaderMap,
+) -> Confirmation {
     let Some(receipts) = &keyed.plan.receipts else { return Confirmation::Missing };
-    let lines = answer.get_all(headers::RECEIPT);
+    let lines = response.get_all(headers::RECEIPT);
     let sent = keyed.buffered.parts.headers.get(headers::RECEIPT);
     if sent.is_some_and(|sent| lines.iter().eq([sent])) {
         return Confirmation::Confirmed;

@@ -16,9 +16,9 @@ use oncegate_core::{Meaning, Proof, UnknownReason};
 use super::header::{Confirmation, attach_for_repeat, confirmation, is_confirmed};
 use super::todays_route::is_sent_again;
 use crate::base::problem::Problem;
-use crate::exchange::answer::settle::{self, UpstreamAnswer};
 use crate::exchange::execution::permit::Dispatched;
 use crate::exchange::execution::stage::{CallOutcome, Keyed, Sent};
+use crate::exchange::response::settle::{self, UpstreamResponse};
 
 /// How often one request is sent again while its client waits.
 const RESENDS_MAX: u32 = 6;
@@ -39,7 +39,7 @@ pub(crate) struct Resends {
 /// Whether the request has a receipt that `sent` does not confirm.
 pub(crate) fn is_unconfirmed(keyed: &Keyed, permit: &Dispatched, sent: &Sent) -> bool {
     keyed.plan.receipts.is_some()
-        && !headers_of(sent).is_some_and(|answer| is_confirmed(keyed, permit, answer))
+        && !headers_of(sent).is_some_and(|response| is_confirmed(keyed, permit, response))
 }
 
 impl Resends {
@@ -53,7 +53,7 @@ impl Resends {
     ) -> Result<Option<Sent>, Problem> {
         loop {
             let serials = &permit.reservation().serials;
-            match headers_of(&sent).map(|answer| confirmation(keyed, serials, answer)) {
+            match headers_of(&sent).map(|response| confirmation(keyed, serials, response)) {
                 Some(Confirmation::Confirmed) => return Ok(Some(sent)),
                 Some(Confirmation::OtherRequest) => {
                     // The receipt of the other request has kept every attempt of this one from running.
@@ -92,8 +92,8 @@ impl Resends {
         let doubt = permit.reservation().doubt;
         let reason = match by_transport(&sent, doubt) {
             ControlFlow::Break(reason) => reason,
-            ControlFlow::Continue(answer) => {
-                permit.renewing(pin!(by_meaning(keyed, answer, doubt))).await
+            ControlFlow::Continue(response) => {
+                permit.renewing(pin!(by_meaning(keyed, response, doubt))).await
             }
         };
         let Some(reason) = reason else { return Some(sent) };
@@ -163,17 +163,17 @@ async fn is_deliberate_repeat(keyed: &Keyed) -> Result<bool, Problem> {
 fn by_transport(
     sent: &Sent,
     doubt: Option<UnknownReason>,
-) -> ControlFlow<Option<UnknownReason>, UpstreamAnswer<'_>> {
+) -> ControlFlow<Option<UnknownReason>, UpstreamResponse<'_>> {
     // A stream goes to the client, and is judged at its end.
     let ControlFlow::Break(outcome) = sent else { return ControlFlow::Break(None) };
     match outcome {
         CallOutcome::Ambiguous(reason) => ControlFlow::Break(Some(*reason)),
         CallOutcome::NeverSent(_) | CallOutcome::LeaseRanOut => ControlFlow::Break(doubt),
-        CallOutcome::Whole { head, body, trailers } => {
-            ControlFlow::Continue(UpstreamAnswer::new(head, Some(body), trailers.as_deref(), None))
-        }
+        CallOutcome::Whole { head, body, trailers } => ControlFlow::Continue(
+            UpstreamResponse::new(head, Some(body), trailers.as_deref(), None),
+        ),
         CallOutcome::TooLarge { head, .. } | CallOutcome::Streamed { head, .. } => {
-            ControlFlow::Continue(UpstreamAnswer::new(head, None, None, None))
+            ControlFlow::Continue(UpstreamResponse::new(head, None, None, None))
         }
     }
 }
@@ -182,12 +182,12 @@ fn by_transport(
 /// a refusal, a redirect, or a request for a pause does.
 async fn by_meaning(
     keyed: &Keyed,
-    answer: UpstreamAnswer<'_>,
+    response: UpstreamResponse<'_>,
     doubt: Option<UnknownReason>,
 ) -> Option<UnknownReason> {
-    let head = answer.head;
+    let head = response.head;
     let asks_for_pause = head.headers.contains_key(RETRY_AFTER);
-    match settle::settle(&keyed.buffered, answer).await.meaning {
+    match settle::settle(&keyed.buffered, response).await.meaning {
         Meaning::Unknown if head.status.is_redirection() => None,
         Meaning::Unknown => Some(UnknownReason::AmbiguousStatus),
         Meaning::Release if head.status.is_server_error() && !asks_for_pause => doubt,

@@ -14,9 +14,9 @@ use oncegate_policy::values::{OTHER_SAFE_METHODS, SAFE_METHODS};
 use crate::base::call_result::is_result;
 use crate::base::framing::text::Splitter;
 use crate::base::framing::{Framing, is_compressed};
-use crate::exchange::answer::settle::UpstreamAnswer;
 use crate::exchange::execution::stage::Buffered;
 use crate::exchange::request::protocol::{Content, Finding};
+use crate::exchange::response::settle::UpstreamResponse;
 
 /// The only redirect that says that the request was processed. Frameworks send the others for a missing slash,
 /// a sign-in or maintenance.
@@ -24,11 +24,11 @@ const SEE_OTHER: u16 = 303;
 
 pub(super) async fn shows_success(
     request: &Buffered,
-    answer: UpstreamAnswer<'_>,
+    response: UpstreamResponse<'_>,
     finding: Finding,
 ) -> bool {
     let context = &request.context;
-    let head = answer.head;
+    let head = response.head;
     let method = request.parts.method.as_str();
     let is_safe = SAFE_METHODS.contains(&method) || OTHER_SAFE_METHODS.contains(&method);
     if context.protocol().is_bypassed() || (is_safe && !context.guard().lists_methods) {
@@ -41,8 +41,8 @@ pub(super) async fn shows_success(
         return ending.is_ok();
     }
     // A protocol has its result in the body. JSON-RPC accepts any notification without one.
-    let Some(body) = answer.body.filter(|body| !body.is_empty()) else {
-        return !context.protocol().inspects_answers();
+    let Some(body) = response.body.filter(|body| !body.is_empty()) else {
+        return !context.protocol().inspects_responses();
     };
     let content = match is_compressed(&head.headers) {
         true => {

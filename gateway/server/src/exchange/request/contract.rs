@@ -1,9 +1,9 @@
-//! Applies a route's contract to a request and its answer: echoed headers, retry advice for SDKs,
+//! Applies a route's contract to a request and its response: echoed headers, retry advice for SDKs,
 //! and OASIS Repeatable Requests. `Problem::describe` applies the rules for refusals.
 //!
 //! A *contract* is the settings that make the gateway's responses match those of a published API.
 //!
-//! The headers are added last, to every kind of answer, and are never stored.
+//! The headers are added last, to every kind of response, and are never stored.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -30,7 +30,7 @@ const CLOCK_AHEAD_MAX: Duration = Duration::from_secs(5 * 60);
 
 const UNAUTHORIZED: u16 = 401;
 
-/// What the contract needs to know of a request when its answer is ready.
+/// What the contract needs to know of a request when its response is ready.
 pub(crate) struct ContractRequest {
     route: Arc<Route>,
     echoed: HeaderMap,
@@ -141,7 +141,7 @@ fn fixdate(line: &HeaderValue) -> Option<SystemTime> {
     (httpdate::fmt_http_date(date) == text).then_some(date)
 }
 
-/// The `Idempotency-Retry` of a refusal. `None` for every other answer.
+/// The `Idempotency-Retry` of a refusal. `None` for every other response.
 fn retry_of(reply: &Reply) -> Option<&HeaderValue> {
     reply.response.headers().get(headers::RETRY).filter(|_| reply.is_own)
 }

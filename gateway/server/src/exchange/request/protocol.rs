@@ -35,7 +35,7 @@ use self::graphql::PersistedDocument;
 pub(crate) use self::graphql::may_have_result;
 pub(crate) use self::inspector::{Finding, Inspector};
 pub(crate) use self::plain::{accepts_encoding, last_event_id, replay};
-pub(crate) use self::plugin::{ProtocolPlugin, answer_of, with_trailers};
+pub(crate) use self::plugin::{ProtocolPlugin, response_of, with_trailers};
 pub(crate) use self::rpc::{Rpc, with_status_on_break};
 use crate::base::framing::envelope::Envelope;
 use crate::base::pass_reason::PassReason;
@@ -57,10 +57,10 @@ pub(crate) struct Protocol {
 /// What a protocol needs from the steps. Plain HTTP needs nothing.
 #[derive(Clone, Copy)]
 pub(crate) struct Needs {
-    /// [`Protocol::judge`] parses the body, so a large answer is judged on the blocking pool.
-    pub(crate) parses_answer: bool,
+    /// [`Protocol::judge`] parses the body, so a large response is judged on the blocking pool.
+    pub(crate) parses_response: bool,
     /// The request goes upstream without `Accept-Encoding`.
-    pub(crate) uncompressed_answer: bool,
+    pub(crate) uncompressed_response: bool,
     /// The request may be a read, which must never wait or be refused because of another request. It
     /// is forwarded unprotected instead, and this is the reason for logs and metrics.
     pub(crate) may_be_read: Option<PassReason>,
@@ -121,9 +121,9 @@ impl Protocol {
     pub(crate) fn needs(&self) -> Needs {
         let document = self.document();
         Needs {
-            parses_answer: document.is_some(),
-            uncompressed_answer: document == Some(PersistedDocument::Mutation)
-                || self.plugin().is_some_and(ProtocolPlugin::reads_answers),
+            parses_response: document.is_some(),
+            uncompressed_response: document == Some(PersistedDocument::Mutation)
+                || self.plugin().is_some_and(ProtocolPlugin::reads_responses),
             may_be_read: (document == Some(PersistedDocument::Unknown))
                 .then_some(PassReason::Persisted),
         }
@@ -137,7 +137,7 @@ impl Protocol {
         }
     }
 
-    /// An inspector for the body of an answer with this head. `limit` is the largest message.
+    /// An inspector for the body of a response with this head. `limit` is the largest message.
     pub(crate) fn inspector<'a>(
         &'a self,
         gateway: &'a Gateway,
@@ -148,12 +148,12 @@ impl Protocol {
     }
 
     /// Whether an [`Inspector`] can find anything.
-    pub(crate) fn inspects_answers(&self) -> bool {
+    pub(crate) fn inspects_responses(&self) -> bool {
         self.rpc.is_some() || self.plugin().is_some()
     }
 
     /// What an upstream answer means for the key. `None` accepts `by_status`, which is what the route's
-    /// table says. `body` is `None` if the answer cannot be stored.
+    /// table says. `body` is `None` if the response cannot be stored.
     pub(crate) fn judge(
         &self,
         table: &SettleTable,

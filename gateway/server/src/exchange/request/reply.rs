@@ -109,7 +109,7 @@ impl Reply {
         }
     }
 
-    /// Lets the protocol's plugin adapt an answer that the upstream may have made for an earlier request.
+    /// Lets the protocol's plugin adapt a response that the upstream may have made for an earlier request.
     pub(crate) fn adapted_by(mut self, plugin: Option<&ProtocolPlugin>) -> Self {
         if let Some(plugin) = plugin.filter(|plugin| plugin.adapts()) {
             let about = Replay { remembered: plugin.remembered().to_vec().into(), is_live: true };

@@ -123,7 +123,7 @@ pub(crate) async fn reserve_all(
     }
     let mut attempt = Attempt::new(keyed, on_unknown);
     let mut records = Vec::new();
-    // The first refusal. A later record can replace it with a final answer: it may have been resolved,
+    // The first refusal. A later record can replace it with a final response: it may have been resolved,
     // or be the only one that was finished.
     let mut refusal = None;
     for (position, planned) in keyed.plan.in_order().enumerate() {
@@ -137,15 +137,15 @@ pub(crate) async fn reserve_all(
             && !attempt.needs_record(planned, &verdict)
             && !repeats::may_give_way(keyed, &planned.identity, &verdict);
         let (mut action, fingerprint) = match is_final {
-            true => (Action::Answer(verdict), planned.fingerprint),
+            true => (Action::Respond(verdict), planned.fingerprint),
             false => Box::pin(attempt.resolve_conflict(planned, verdict)).await?,
         };
         let mut retention = planned.retention;
         if keyed.plan.receipts.is_some()
-            && matches!(action, Action::Answer(ReserveVerdict::Unknown { .. }))
+            && matches!(action, Action::Respond(ReserveVerdict::Unknown { .. }))
             && let Some(verdict) = Box::pin(attempt.take_over(planned, fingerprint)).await?
         {
-            action = Action::Answer(verdict);
+            action = Action::Respond(verdict);
             // The route's retention may have been shortened since the first attempt.
             if planned.role != Role::Old
                 && let Some(takeover) = attempt.takeovers.last()
@@ -154,19 +154,21 @@ pub(crate) async fn reserve_all(
             }
         }
         attempt.has_record_of_user |=
-            planned.is_of_user && matches!(action, Action::Answer(ReserveVerdict::Proceed { .. }));
+            planned.is_of_user && matches!(action, Action::Respond(ReserveVerdict::Proceed { .. }));
         let refused = |verdict| Ok(ReserveOutcome::Refused { verdict, identity: planned.identity });
         match action {
-            Action::Answer(ReserveVerdict::Proceed { fence, now }) => records.push(ClaimedRecord {
-                identity: planned.identity,
-                fingerprint,
-                claim: Claim { owner: attempt.owner_at(&planned.identity), fence },
-                retention,
-                refuse_for: planned.refuse_for,
-                keeps_answer: !planned.access.is_closed(),
-                call_ends: now.after(context.route.upstream_timeout),
-                may_land_late: attempt.to_release.contains(&(planned.identity, None)),
-            }),
+            Action::Respond(ReserveVerdict::Proceed { fence, now }) => {
+                records.push(ClaimedRecord {
+                    identity: planned.identity,
+                    fingerprint,
+                    claim: Claim { owner: attempt.owner_at(&planned.identity), fence },
+                    retention,
+                    refuse_for: planned.refuse_for,
+                    keeps_response: !planned.access.is_closed(),
+                    call_ends: now.after(context.route.upstream_timeout),
+                    may_land_late: attempt.to_release.contains(&(planned.identity, None)),
+                })
+            }
             Action::Skip if position == 0 => attempt.use_own_key(),
             Action::Skip => {}
             Action::Occupied => {
@@ -175,19 +177,19 @@ pub(crate) async fn reserve_all(
                 break;
             }
             Action::Withhold => refusal = refusal.or(Some(Err(ReserveError::Withheld))),
-            Action::Answer(verdict @ ReserveVerdict::Unknown { .. }) => {
+            Action::Respond(verdict @ ReserveVerdict::Unknown { .. }) => {
                 // Prefer "unknown" to `Withheld`. After a refusal of its credential, a client would get a new one,
                 // and run the operation again.
                 refusal.take_if(|first| matches!(first, Err(ReserveError::Withheld)));
                 refusal = refusal.or(Some(refused(verdict)));
             }
             // A later record may have a response that the request can get.
-            Action::Answer(
+            Action::Respond(
                 verdict @ (ReserveVerdict::Replay { .. } | ReserveVerdict::NotKept { .. }),
             ) if planned.access.is_closed() => {
                 refusal = refusal.or(Some(refused(verdict)));
             }
-            Action::Answer(
+            Action::Respond(
                 verdict @ (ReserveVerdict::Replay { .. }
                 | ReserveVerdict::NotKept { .. }
                 | ReserveVerdict::Expired { .. }),
@@ -195,7 +197,7 @@ pub(crate) async fn reserve_all(
                 refusal = Some(refused(verdict));
                 break;
             }
-            Action::Answer(verdict @ (ReserveVerdict::Mismatch | ReserveVerdict::Busy { .. })) => {
+            Action::Respond(verdict @ (ReserveVerdict::Mismatch | ReserveVerdict::Busy { .. })) => {
                 refusal = refusal.or(Some(refused(verdict)));
                 break;
             }
@@ -439,7 +441,7 @@ impl<'a> Attempt<'a> {
         let needs_record = self.needs_record(planned, &verdict);
         let may_give_way = repeats::may_give_way(self.keyed, &planned.identity, &verdict);
         if !needs_record && !may_give_way {
-            return Ok(Action::Answer(verdict));
+            return Ok(Action::Respond(verdict));
         }
         let store = &context.gateway.store;
         let identity = &planned.identity;
@@ -452,7 +454,7 @@ impl<'a> Attempt<'a> {
             Ok(None) => return Ok(Action::Repeat),
             Err(error) if needs_record => return Err(error),
             // Without evidence of a deliberate repeat, the request is a duplicate.
-            Err(_) => return Ok(Action::Answer(verdict)),
+            Err(_) => return Ok(Action::Respond(verdict)),
         };
 
         let mut action = if needs_record {
@@ -466,9 +468,9 @@ impl<'a> Attempt<'a> {
                 conflict::judge(plan, planned, verdict, &record, label, written_for, clock::now())
             }
         } else {
-            Action::Answer(verdict)
+            Action::Respond(verdict)
         };
-        if may_give_way && let Action::Answer(verdict) = action {
+        if may_give_way && let Action::Respond(verdict) = action {
             action = repeats::judge(self.keyed, verdict, &record);
         }
         if let Action::Replace(reason) = &action {

@@ -49,7 +49,7 @@ impl InFlightCache {
         InFlightGuard { cache: self, identity }
     }
 
-    /// Whether this gateway is waiting for the upstream's answer to this operation.
+    /// Whether this gateway is waiting for the upstream's response to this operation.
     pub(crate) fn contains(&self, identity: &Identity) -> bool {
         self.shard(identity).contains_key(identity)
     }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use http::{HeaderValue, Request};
 use oncegate_core::{
-    Answer, Claim, Ending, Fingerprint, Finish, Identity, Key, OwnerToken, Phases, Record, Release,
-    Reserve, State, TombstoneReason, UnknownReason as Reason,
+    Claim, Ending, Fingerprint, Finish, Identity, Key, OwnerToken, Phases, Record, Release,
+    Reserve, State, StoredResponse, TombstoneReason, UnknownReason as Reason,
 };
 use oncegate_plugin_host as plugin_host;
 use oncegate_store::{Fault, FaultPlan};
@@ -74,7 +74,7 @@ fn keyed(gateway: &Arc<Gateway>, plan: Plan) -> Box<Keyed> {
     Box::new(Keyed { buffered: buffered(gateway), plan, deliveries: None, watched: None })
 }
 
-/// Here a record's answer is a refusal of the permit too.
+/// Here a record's response is a refusal of the permit too.
 async fn reserve(keyed: Box<Keyed>) -> Result<Granted, Exit> {
     match super::reserve(keyed).await? {
         Decided::Execute(granted) => Ok(granted),
@@ -140,11 +140,15 @@ async fn foreign_record_with(
 }
 
 fn completed() -> Ending {
-    Ending::Completed(Arc::new(Answer { status: 201, headers: Vec::new(), body: b"ok".to_vec() }))
+    Ending::Completed(Arc::new(StoredResponse {
+        status: 201,
+        headers: Vec::new(),
+        body: b"ok".to_vec(),
+    }))
 }
 
 fn unknown() -> Ending {
-    Ending::Unknown { reason: Reason::UpstreamTimeout, answer: None }
+    Ending::Unknown { reason: Reason::UpstreamTimeout, response: None }
 }
 
 fn tombstone() -> Ending {
@@ -263,7 +267,7 @@ async fn fault_l3_a_drop_between_the_two_reservations_leaves_no_key_behind() {
 
 /// The other record is released again.
 #[tokio::test(start_paused = true)]
-async fn a_record_at_either_identity_is_the_answer() {
+async fn a_record_at_either_identity_is_the_response() {
     for at in [OLD, NEW] {
         for (ending, expected) in [
             (None, Outcome::InProgress),
@@ -292,9 +296,9 @@ async fn a_mismatch_at_either_identity_is_a_mismatch() {
     }
 }
 
-/// The old record is unknown, but the new one has an answer.
+/// The old record is unknown, but the new one has a response.
 #[tokio::test(start_paused = true)]
-async fn a_stored_answer_is_found_behind_an_unknown_end() {
+async fn a_stored_response_is_found_behind_an_unknown_end() {
     for (first, second, expected) in [
         (unknown(), completed(), Outcome::Replayed),
         (unknown(), tombstone(), Outcome::Tombstone),

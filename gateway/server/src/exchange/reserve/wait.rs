@@ -65,7 +65,7 @@ async fn wait(
         let ReserveOutcome::Refused { verdict: ReserveVerdict::Busy { lease_left, .. }, identity } =
             outcome
         else {
-            // Another gateway sends the head of a large answer just before it stores the tombstone.
+            // Another gateway sends the head of a large response just before it stores the tombstone.
             if let ReserveOutcome::Refused {
                 verdict: ReserveVerdict::NotKept { reason: TombstoneReason::TooLarge, .. },
                 ..

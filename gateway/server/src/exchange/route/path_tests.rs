@@ -78,8 +78,8 @@ async fn upstream(mut pipe: DuplexStream, executions: Executions) {
         let path = head.split(' ').nth(1).expect("a target").to_owned();
         let run = (decoded(path.as_bytes()), head.contains("\r\nidempotency-key:"));
         executions.lock().push(run);
-        let answer = b"HTTP/1.1 201 Created\r\ncontent-length: 0\r\n\r\n";
-        pipe.write_all(answer).await.expect("the gateway waits");
+        let response = b"HTTP/1.1 201 Created\r\ncontent-length: 0\r\n\r\n";
+        pipe.write_all(response).await.expect("the gateway waits");
     }
 }
 

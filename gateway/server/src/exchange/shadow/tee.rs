@@ -24,12 +24,12 @@ use crate::records::overload::Charge;
 pub(super) struct Tee {
     from: Body,
     /// `None` once the copy, or the reason why there is none, has been sent.
-    copy: Option<AnswerCopy>,
+    copy: Option<ResponseCopy>,
     tasks: TaskTracker,
     drain_limit: DrainLimit,
 }
 
-/// How long the rest of an answer is read after its client has left.
+/// How long the rest of a response is read after its client has left.
 #[derive(Clone, Copy)]
 pub(super) enum DrainLimit {
     Until(Instant),
@@ -37,7 +37,7 @@ pub(super) enum DrainLimit {
 }
 
 /// The copy so far. `charge` counts it against the memory budget, and `sender` gets the result.
-struct AnswerCopy {
+struct ResponseCopy {
     head: Box<Parts>,
     bytes: BytesMut,
     limit: usize,
@@ -45,7 +45,7 @@ struct AnswerCopy {
     sender: oneshot::Sender<CallOutcome>,
 }
 
-impl AnswerCopy {
+impl ResponseCopy {
     fn whole(self, trailers: Option<&HeaderMap>) {
         let Self { head, bytes, sender, .. } = self;
         let trailers = trailers.cloned().map(Box::new);
@@ -62,7 +62,7 @@ impl AnswerCopy {
 }
 
 impl Tee {
-    /// `sender` gets one result: the whole answer if it has at most `limit` bytes and fits the memory
+    /// `sender` gets one result: the whole response if it has at most `limit` bytes and fits the memory
     /// budget, or why there is none.
     pub(super) fn new(
         tasks: &TaskTracker,
@@ -73,7 +73,7 @@ impl Tee {
         drain_limit: DrainLimit,
         sender: oneshot::Sender<CallOutcome>,
     ) -> Self {
-        let copy = AnswerCopy {
+        let copy = ResponseCopy {
             head: Box::new(head.clone()),
             bytes: BytesMut::new(),
             limit,
@@ -82,14 +82,14 @@ impl Tee {
         };
         let mut tee = Self { from, copy: Some(copy), tasks: tasks.clone(), drain_limit };
         if tee.from.size_hint().lower() > limit as u64 {
-            tee.end(AnswerCopy::too_large);
+            tee.end(ResponseCopy::too_large);
         } else if tee.from.is_end_stream() {
             tee.end(|copy| copy.whole(None));
         }
         tee
     }
 
-    fn end(&mut self, how: impl FnOnce(AnswerCopy)) {
+    fn end(&mut self, how: impl FnOnce(ResponseCopy)) {
         if let Some(copy) = self.copy.take() {
             how(copy);
         }
@@ -103,7 +103,7 @@ impl Tee {
                 let fits = |charge: &mut Charge| charge.try_set_with_reserve(bytes);
                 match bytes <= copy.limit && copy.charge.as_mut().is_none_or(fits) {
                     true => copy.bytes.extend_from_slice(data),
-                    false => self.end(AnswerCopy::too_large),
+                    false => self.end(ResponseCopy::too_large),
                 }
             }
             None => self.end(|copy| copy.whole(frame.trailers_ref())),
@@ -128,7 +128,7 @@ impl HttpBody for Tee {
                     self.end(|copy| copy.whole(None));
                 }
             }
-            Some(Err(_)) => self.end(AnswerCopy::broken),
+            Some(Err(_)) => self.end(ResponseCopy::broken),
             None => self.end(|copy| copy.whole(None)),
         }
         Poll::Ready(frame)
@@ -161,7 +161,7 @@ impl Drop for Tee {
             let reading = async { while rest.copy.is_some() && rest.frame().await.is_some() {} };
             drop(tokio::time::timeout_at(deadline, reading).await);
             // A copy that is still here has timed out.
-            rest.end(AnswerCopy::broken);
+            rest.end(ResponseCopy::broken);
         });
     }
 }

@@ -26,7 +26,7 @@ pub(super) struct Proxy {
     denied: usize,
 }
 
-/// The answer to a probe, or to any request during an outage. `None` if the upstream gets a write.
+/// The response to a probe, or to any request during an outage. `None` if the upstream gets a write.
 pub(super) fn status_for(world: &World, head: &str) -> Option<u16> {
     let mut proxy = world.proxy.lock();
     if !proxy.is_away {

@@ -9,18 +9,18 @@ use futures::stream;
 use http::HeaderMap;
 use http_body_util::StreamBody;
 use hyper::body::Frame;
-use oncegate_core::{Answer, Identity};
+use oncegate_core::{Identity, StoredResponse};
 use tokio::time::{Instant, timeout};
 
 use super::live::{Piece, Reader};
 use super::relay;
 use super::remote::RemoteReader;
 use crate::base::framing::{Framing, is_compressed};
-use crate::exchange::answer::stored_answer::StoredHead;
 use crate::exchange::execution::stage::Keyed;
 use crate::exchange::request::protocol::{accepts_encoding, last_event_id, with_status_on_break};
 use crate::exchange::request::reply::Reply;
 use crate::exchange::respond;
+use crate::exchange::response::stored_response::StoredHead;
 
 /// How long after the end of an execution its head may still arrive from another gateway.
 const LATE_HEAD_TIMEOUT: Duration = Duration::from_secs(1);
@@ -123,7 +123,7 @@ impl<'a> Joiner<'a> {
 
     /// Returns the head if this retry can read the stream piece by piece. `None` if it does not accept the
     /// encoding, or needs changes to a compressed or binary stream. The retry then waits for the replay.
-    fn usable(&self, head: Answer) -> Option<StoredHead> {
+    fn usable(&self, head: StoredResponse) -> Option<StoredHead> {
         let request = &self.keyed.buffered;
         let stored = StoredHead::from(head);
         let request_headers = &request.view.headers;

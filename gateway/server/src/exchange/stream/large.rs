@@ -19,21 +19,21 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::join::{StreamSource, body_of};
 use super::live::{Buffer, Writer};
 use super::offer::{Offer, may_join};
-use crate::exchange::answer::stored_answer::{replayed_trailers, to_stored};
 use crate::exchange::execution::stage::{CallOutcome, Called, Recorded};
 use crate::exchange::receipts::outcome_by_head;
 use crate::exchange::record;
 use crate::exchange::request::context::Context;
+use crate::exchange::response::stored_response::{replayed_trailers, to_stored};
 
-/// How long the answer waits for duplicates to join. A browser cancels its first request just before it sends
-/// the second one, so an answer without a client waits too.
+/// How long the response waits for duplicates to join. A browser cancels its first request just before it sends
+/// the second one, so a response without a client waits too.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// A reader that takes nothing for this long, while another one waits, is cut off.
 const STALL_TIMEOUT: Duration = Duration::from_secs(15);
 /// The most that is added to the buffer at once.
 const PIECE_BYTES: usize = 64 << 10;
 
-/// Whether the call has ended with a large answer that a duplicate may want.
+/// Whether the call has ended with a large response that a duplicate may want.
 pub(crate) fn is_wanted(called: &Called) -> bool {
     let CallOutcome::TooLarge { head, .. } = &called.outcome else { return false };
     let context = &called.keyed.buffered.context;
@@ -56,7 +56,7 @@ pub(crate) async fn record(called: Called) -> Recorded {
     // Keep `Content-Length`: without it, an HTTP/1.0 client cannot notice a truncated body. The exception is a
     // protocol that may change the body.
     if let (Some(length), false) =
-        (head.headers.get(CONTENT_LENGTH), context.protocol().inspects_answers())
+        (head.headers.get(CONTENT_LENGTH), context.protocol().inspects_responses())
     {
         offered.headers.push((CONTENT_LENGTH.to_string(), length.as_bytes().to_vec()));
     }

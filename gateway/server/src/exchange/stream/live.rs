@@ -8,7 +8,7 @@ mod buffer;
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 
-use oncegate_core::{Answer, Fence, Fingerprint, Identity};
+use oncegate_core::{Fence, Fingerprint, Identity, StoredResponse};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 
@@ -28,7 +28,7 @@ pub(crate) struct Joinable {
     pub(crate) fingerprint: Fingerprint,
     pub(crate) fence: Fence,
     /// The head as it will be stored, without a body.
-    pub(crate) head: Answer,
+    pub(crate) head: StoredResponse,
     pub(crate) buffer: Arc<Buffer>,
 }
 

@@ -4,14 +4,14 @@
 use std::sync::Arc;
 
 use http::response::Parts;
-use oncegate_core::{Answer, Identity};
+use oncegate_core::{Identity, StoredResponse};
 use oncegate_policy::routes::InFlight;
 
 use super::live::{Buffer, Joinable};
 use crate::base::outcome::Outcome;
-use crate::exchange::answer::settle;
 use crate::exchange::execution::permit::Dispatched;
 use crate::exchange::request::context::Context;
+use crate::exchange::response::settle;
 
 /// Whether retries may get this response before it is stored. `outcome` is the outcome that its head implies.
 pub(super) fn may_join(context: &Context, head: &Parts, outcome: Outcome) -> bool {
@@ -33,7 +33,7 @@ impl Offer {
     pub(super) fn new(
         context: &Context,
         permit: &Dispatched,
-        head: &Answer,
+        head: &StoredResponse,
         buffer: Arc<Buffer>,
     ) -> Self {
         let mut identities = Vec::new();

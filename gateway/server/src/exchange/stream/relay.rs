@@ -18,9 +18,9 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::live::{Joinable, Piece, ReaderPosition};
 use super::message::{HeaderLines, JOINS, Join, Request, StreamUpdate, UpdateContent, WINDOW};
 use crate::base::framing::Break;
-use crate::exchange::answer::stored_answer::StoredHead;
 use crate::exchange::gateway::Gateway;
 use crate::exchange::request::protocol::last_event_id;
+use crate::exchange::response::stored_response::StoredHead;
 use crate::records::waiters::Ticket;
 
 /// The limit of readers at other gateways, including those whose stream has not begun.

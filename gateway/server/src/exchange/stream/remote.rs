@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use oncegate_core::backoff::Backoff;
-use oncegate_core::{Answer, Identity, State, UnknownReason};
+use oncegate_core::{Identity, State, StoredResponse, UnknownReason};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
@@ -17,9 +17,9 @@ use super::live::{Piece, ReaderId};
 use super::message::{JOINS, Join, Request, StreamUpdate, UpdateContent, WINDOW};
 use super::relay;
 use crate::base::framing::Break;
-use crate::exchange::answer::stored_answer::{StoredHead, header_map};
 use crate::exchange::gateway::Gateway;
 use crate::exchange::keys::lookup::PlannedRecord;
+use crate::exchange::response::stored_response::{StoredHead, header_map};
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// After this many reports without a reply, the stream is interrupted.
@@ -89,7 +89,7 @@ impl RemoteReader {
 
     /// Asks all gateways for the stream, and returns its head when it begins. The request may be lost, so
     /// it is repeated at doubling intervals. This is cancel-safe.
-    pub(super) async fn head(&mut self) -> Answer {
+    pub(super) async fn head(&mut self) -> StoredResponse {
         loop {
             if Instant::now() >= self.next_report {
                 drop(
@@ -114,7 +114,7 @@ impl RemoteReader {
                 (self.fence, self.start, self.offset) = (Some(fence), offset, offset);
                 (self.reported, self.next_report, self.unanswered) =
                     ((offset, false), Instant::now(), 0);
-                return Answer { status, headers, body: Vec::new() };
+                return StoredResponse { status, headers, body: Vec::new() };
             }
         }
     }
@@ -184,14 +184,14 @@ impl RemoteReader {
             return Some(Piece::Broken(Break::Interrupted));
         }
         match record.state {
-            State::Completed { mut answer, .. } => {
-                let body = Bytes::from(std::mem::take(&mut answer.body));
-                // An operator or a probe may have completed the record with another answer.
+            State::Completed { mut response, .. } => {
+                let body = Bytes::from(std::mem::take(&mut response.body));
+                // An operator or a probe may have completed the record with another response.
                 let so_far = body.get(self.start as usize..self.offset as usize);
                 if so_far.map(blake3::hash) != Some(self.digest.finalize()) {
                     return Some(Piece::Broken(Break::Interrupted));
                 }
-                self.last = Some(Piece::End(StoredHead::from(answer).trailers));
+                self.last = Some(Piece::End(StoredHead::from(response).trailers));
                 Some(Piece::Data(body.slice(self.offset as usize..)))
             }
             State::Unknown { reason, .. } => Some(Piece::Broken(Break::Unknown(reason))),

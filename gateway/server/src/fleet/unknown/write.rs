@@ -22,7 +22,7 @@ use crate::records::metered::MeteredStore;
 use crate::records::unknown_index::{BUCKETS, Bucket, Check, Entry, Head};
 
 pub(super) const BUCKETS_AT_ONCE: usize = 16;
-/// How many records of one bucket are read at a time. Each may have a large answer.
+/// How many records of one bucket are read at a time. Each may have a large response.
 const READS_AT_ONCE: usize = 8;
 /// The longest lifetime of the index's values. No record is kept longer.
 const KEPT_MAX: Duration = Duration::from_secs(400 * 24 * 3600);

@@ -96,7 +96,7 @@ impl Charge {
     }
 
     /// Raises the charge, unless that fills more than three quarters of the budget. Streams last long, and
-    /// must leave room for other answers.
+    /// must leave room for other responses.
     pub(crate) fn try_set_with_reserve(&mut self, bytes: usize) -> bool {
         let limit = self.budget.limit / 4 * 3;
         self.raise_if(bytes, |_, after| after <= limit)

@@ -25,29 +25,29 @@ pub(super) async fn call(
     if matches!(rule.principal, PrincipalSource::Json(_)) {
         userinfo::add_headers(&mut sent, parts);
     }
-    let answer = fetch(client, &rule.upstream, &rule.path, sent, rule.timeout).await;
-    answer.map_err(|cause| unavailable(rule, &cause))
+    let response = fetch(client, &rule.upstream, &rule.path, sent, rule.timeout).await;
+    response.map_err(|cause| unavailable(rule, &cause))
 }
 
 /// Returns the principal, and the JSON in which it was found. That is `null` for a principal in a header.
 pub(super) fn read(
     rule: &ForwardAuth,
-    answer: &Response<Bytes>,
+    response: &Response<Bytes>,
 ) -> Result<(String, Value), Problem> {
     let unavailable = |cause: &str| unavailable(rule, cause);
     if let PrincipalSource::Json(field) = &rule.principal
-        && userinfo::describes_user(answer.status())
+        && userinfo::describes_user(response.status())
     {
-        let user = userinfo::user(answer, field).map_err(|cause| unavailable(&cause))?;
+        let user = userinfo::user(response, field).map_err(|cause| unavailable(&cause))?;
         return user.ok_or(Problem::Unauthenticated {
             why: "Nobody is signed in.",
             challenges: Vec::new(),
         });
     }
-    match answer.status() {
+    match response.status() {
         status if status.is_success() => {
             let value = match &rule.principal {
-                PrincipalSource::Header(name) => only_value(answer.headers(), name),
+                PrincipalSource::Header(name) => only_value(response.headers(), name),
                 PrincipalSource::Json(_) => None,
             };
             let name = value.and_then(|value| value.to_str().ok());
@@ -58,7 +58,7 @@ pub(super) fn read(
         }
         StatusCode::UNAUTHORIZED => Err(Problem::Unauthenticated {
             why: "The credentials were not accepted.",
-            challenges: answer
+            challenges: response
                 .headers()
                 .get_all(header::WWW_AUTHENTICATE)
                 .iter()

@@ -90,8 +90,8 @@ pub(super) async fn ask(
     client: Option<&UpstreamClient>,
     fallback: &[ScopeSource],
 ) -> Result<(String, Value), Unidentified> {
-    let answer = forward::call(rule, parts, client).await;
-    let answer = answer.map_err(|problem| Unidentified::Refused(problem.into()))?;
+    let response = forward::call(rule, parts, client).await;
+    let response = response.map_err(|problem| Unidentified::Refused(problem.into()))?;
     let unauthenticated = |why| Problem::Unauthenticated { why, challenges: Vec::new() };
     // A principal in JSON comes from an endpoint such as `/me`. Only such an endpoint was written for the
     // application's clients, so only its responses are relayed to them.
@@ -99,8 +99,8 @@ pub(super) async fn ask(
         PrincipalSource::Json(field) => Some(field),
         PrincipalSource::Header(_) => None,
     };
-    let relayed = |problem| Denial { problem, response: field.map(|_| relay(&answer)) };
-    match (field, answer.status()) {
+    let relayed = |problem| Denial { problem, response: field.map(|_| relay(&response)) };
+    match (field, response.status()) {
         (Some(_), StatusCode::TOO_MANY_REQUESTS) => {
             return Err(Unidentified::Refused(relayed(unauthenticated(
                 "The identity service responded with 429.",
@@ -113,7 +113,7 @@ pub(super) async fn ask(
         }
         // Applications also use 307 for a user who must renew a session. So the request counts as nobody's only
         // if it is a guest's, which means that it lacks the first credential of `fallback`.
-        (Some(_), StatusCode::TEMPORARY_REDIRECT) if !leads_to(&answer, &rule.path) => {
+        (Some(_), StatusCode::TEMPORARY_REDIRECT) if !leads_to(&response, &rule.path) => {
             let refusal = relayed(unauthenticated("Nobody is signed in."));
             return Err(
                 match fallback.first().is_some_and(|first| is_sent(first, &parts.headers)) {
@@ -122,41 +122,42 @@ pub(super) async fn ask(
                 },
             );
         }
-        (Some(field), status) if status.is_success() && lacks(&answer, field.as_str()) => {
+        (Some(field), status) if status.is_success() && lacks(&response, field.as_str()) => {
             let why = "The identity service's JSON lacks the field that `principal` names.";
             return Err(Unidentified::Nobody(unauthenticated(why).into()));
         }
         (Some(_) | None, _) => {}
     }
-    forward::read(rule, &answer).map_err(|problem| {
+    forward::read(rule, &response).map_err(|problem| {
         match matches!(problem, Problem::AuthUnavailable) {
             true => Unidentified::Refused(problem.into()),
-            false if answer.status().is_client_error() => Unidentified::Nobody(relayed(problem)),
+            false if response.status().is_client_error() => Unidentified::Nobody(relayed(problem)),
             false => Unidentified::Nobody(problem.into()),
         }
     })
 }
 
 /// Whether a redirect leads to another spelling of the endpoint, such as `/me/` or `/en/me`.
-fn leads_to(answer: &Response<Bytes>, endpoint: &str) -> bool {
-    let location = answer.headers().get(header::LOCATION);
+fn leads_to(response: &Response<Bytes>, endpoint: &str) -> bool {
+    let location = response.headers().get(header::LOCATION);
     let location = location.and_then(|value| Uri::try_from(value.as_bytes()).ok());
     let endpoint = endpoint.split('?').next().unwrap_or_default().trim_end_matches('/');
     location.is_none_or(|location| location.path().trim_end_matches('/').ends_with(endpoint))
 }
 
 /// Whether the body is JSON without this field, such as `{"authenticated": false}`.
-fn lacks(answer: &Response<Bytes>, pointer: &str) -> bool {
-    serde_json::from_slice::<Value>(answer.body()).is_ok_and(|json| json.pointer(pointer).is_none())
+fn lacks(response: &Response<Bytes>, pointer: &str) -> bool {
+    serde_json::from_slice::<Value>(response.body())
+        .is_ok_and(|json| json.pointer(pointer).is_none())
 }
 
-fn relay(answer: &Response<Bytes>) -> Box<Response<Bytes>> {
-    let mut response = Response::new(answer.body().clone());
-    *response.status_mut() = answer.status();
+fn relay(response: &Response<Bytes>) -> Box<Response<Bytes>> {
+    let mut relayed = Response::new(response.body().clone());
+    *relayed.status_mut() = response.status();
     for name in RELAYED_HEADERS {
-        for value in answer.headers().get_all(&name) {
-            response.headers_mut().append(&name, value.clone());
+        for value in response.headers().get_all(&name) {
+            relayed.headers_mut().append(&name, value.clone());
         }
     }
-    Box::new(response)
+    Box::new(relayed)
 }

@@ -202,11 +202,12 @@ impl RemoteKeys {
             return keys.map_err(|cause| format!("{cause}. {PATH_ADVICE}"));
         };
         let (upstream, path) = discovery.key_set(&self.issuer, &self.upstream)?;
-        let keys = get(client, &upstream, path, deadline).await.and_then(|answer| {
-            match answer.status().is_success() {
-                true => Keys::parse(answer.body()),
-                false => Err(format!("responded with {}", answer.status())),
-            }
+        let keys = get(client, &upstream, path, deadline).await.and_then(|response| match response
+            .status()
+            .is_success()
+        {
+            true => Keys::parse(response.body()),
+            false => Err(format!("responded with {}", response.status())),
         });
         keys.map_err(|cause| format!("its `jwks_uri`: {cause}"))
     }
@@ -217,11 +218,11 @@ impl RemoteKeys {
         client: &UpstreamClient,
         deadline: Instant,
     ) -> Result<Bytes, String> {
-        let answer = get(client, &self.upstream, &self.path, deadline).await?;
-        let status = answer.status();
+        let response = get(client, &self.upstream, &self.path, deadline).await?;
+        let status = response.status();
         // A site may answer with its home page, or with a redirect to it, where it has no document.
-        if status.is_success() && !answer.body().trim_ascii_start().starts_with(b"<") {
-            return Ok(answer.into_body());
+        if status.is_success() && !response.body().trim_ascii_start().starts_with(b"<") {
+            return Ok(response.into_body());
         }
         if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS {
             return Err(format!("responded with {status}"));

@@ -12,7 +12,7 @@ use oncegate_http::upstream::{CallError, UpstreamClient};
 use oncegate_policy::definitions::Upstream;
 use tokio::time::{Instant, sleep_until};
 
-const ANSWER_BYTES_MAX: usize = 256 << 10;
+const RESPONSE_BYTES_MAX: usize = 256 << 10;
 
 /// The firewalls of some providers refuse a request without this header.
 const USER_AGENT: HeaderValue =
@@ -46,7 +46,7 @@ pub(super) async fn fetch(
         Err(CallError::NeverSent(_, cause) | CallError::Ambiguous(_, cause)) => return Err(cause),
         Err(CallError::LeaseRanOut) => return Err("no time was left".to_owned()),
     };
-    let body = Limited::new(body, ANSWER_BYTES_MAX).collect();
+    let body = Limited::new(body, RESPONSE_BYTES_MAX).collect();
     match tokio::time::timeout_at(deadline, body).await {
         Ok(Ok(body)) => Ok(Response::from_parts(head, body.to_bytes())),
         Ok(Err(error)) => Err(chain(error.as_ref())),

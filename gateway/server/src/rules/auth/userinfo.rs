@@ -32,15 +32,15 @@ pub(super) fn describes_user(status: StatusCode) -> bool {
     status.is_success() || status == StatusCode::FOUND || status == StatusCode::SEE_OTHER
 }
 
-/// The user and the whole JSON. `None` if nobody is signed in. The error is for the log, and quotes nothing from the answer.
+/// The user and the whole JSON. `None` if nobody is signed in. The error is for the log, and quotes nothing from the response.
 pub(super) fn user(
-    answer: &Response<Bytes>,
+    response: &Response<Bytes>,
     field: &JsonPointer,
 ) -> Result<Option<(String, Value)>, String> {
-    if answer.status().is_redirection() || answer.body().is_empty() {
+    if response.status().is_redirection() || response.body().is_empty() {
         return Ok(None);
     }
-    let document: Value = serde_json::from_slice(answer.body())
+    let document: Value = serde_json::from_slice(response.body())
         .or(Err("its response is not JSON: correct `path` of the authenticator"))?;
     let pointer = field.as_str();
     let is_empty = |value: &Value| {

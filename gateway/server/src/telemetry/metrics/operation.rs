@@ -133,7 +133,7 @@ const UNITS_MAX: usize = 16;
 
 pub(super) const ENDINGS: [&str; 3] = ["completed", "tombstone", "unknown"];
 
-/// Labels of a repeat on a shadow route: the source of its key, and whether its answer was the same.
+/// Labels of a repeat on a shadow route: the source of its key, and whether its response was the same.
 pub(super) const AGAIN: [[&str; 2]; 4] =
     [["client", "same"], ["client", "other"], ["derived", "same"], ["derived", "other"]];
 
@@ -181,11 +181,11 @@ impl OperationMetrics {
         self.misuse[how as usize].get_or_init(look_up).inc();
     }
 
-    /// Counts the upstream's answer to a repeat on a shadow route.
+    /// Counts the upstream's response to a repeat on a shadow route.
     pub(crate) fn answered_again(&self, is_derived: bool, is_same: bool) {
         let at = 2 * usize::from(is_derived) + usize::from(!is_same);
-        let [key, answer] = AGAIN[at];
-        let look_up = || self.all.again.of([&self.name, key, answer]);
+        let [key, response] = AGAIN[at];
+        let look_up = || self.all.again.of([&self.name, key, response]);
         self.again[at].get_or_init(look_up).inc();
     }
 
@@ -206,8 +206,8 @@ impl OperationMetrics {
         for (unit, sum) in &*self.amounts.lock() {
             put(&format!("amount-{unit}"), *sum);
         }
-        for ([key, answer], counter) in AGAIN.iter().zip(&self.again) {
-            put(&format!("again-{key}-{answer}"), counted(counter));
+        for ([key, response], counter) in AGAIN.iter().zip(&self.again) {
+            put(&format!("again-{key}-{response}"), counted(counter));
         }
     }
 

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use http::header::CONTENT_ENCODING;
 use http::{HeaderMap, HeaderName};
-use oncegate_plugin_host::{Answer, decompress};
+use oncegate_plugin_host::{Response, decompress};
 use oncegate_policy::routes::ScopeSource;
 use serde::Serialize;
 
@@ -38,14 +38,14 @@ struct RecordedLine {
     key: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     scope: Option<String>,
+    #[serde(rename = "answer", skip_serializing_if = "Option::is_none")]
+    response: Option<RecordedResponse>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    answer: Option<RecordedAnswer>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    probe: Option<RecordedAnswer>,
+    probe: Option<RecordedResponse>,
 }
 
 #[derive(Serialize)]
-struct RecordedAnswer {
+struct RecordedResponse {
     status: u16,
     headers: Vec<(String, String)>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -65,9 +65,9 @@ impl LineWriter {
 
     /// The most content that [`Self::line`] parses.
     pub(crate) fn content_bytes(&self, capture: &Capture) -> usize {
-        let answers =
-            [&capture.answer, &capture.probe].into_iter().filter_map(|answer| answer.get());
-        let heads = answers.map(|answer| &answer.headers).chain([&capture.request.headers]);
+        let responses =
+            [&capture.response, &capture.probe].into_iter().filter_map(|response| response.get());
+        let heads = responses.map(|response| &response.headers).chain([&capture.request.headers]);
         let compressed = heads.filter(|headers| is_compressed(headers)).count();
         self.content_limit(capture).map_or(0, |limit| capture.bytes() + limit * compressed)
     }
@@ -88,13 +88,13 @@ impl LineWriter {
         let query = request.query.as_ref().map(|query| format!("?{}", redactor.query(query)));
         let Message { headers, body, body_is_placeholder } =
             message(&mut redactor, &request.headers, Some(&request.body), bodies);
-        let mut answer = |answer: &Answer| {
+        let mut record = |response: &Response| {
             let Message { headers, body, .. } =
-                message(&mut redactor, &answer.headers, answer.body.as_ref(), bodies);
-            RecordedAnswer { status: answer.status, headers, body }
+                message(&mut redactor, &response.headers, response.body.as_ref(), bodies);
+            RecordedResponse { status: response.status, headers, body }
         };
-        let (answer, probe) =
-            (capture.answer.get().map(&mut answer), capture.probe.get().map(&mut answer));
+        let (response, probe) =
+            (capture.response.get().map(&mut record), capture.probe.get().map(&mut record));
         let line = RecordedLine {
             method: request.method.clone(),
             url: path + &query.unwrap_or_default(),
@@ -107,7 +107,7 @@ impl LineWriter {
             principal: request.principal.as_ref().map(|who| redactor.principal(who)),
             key: redactor.key(),
             scope: scope(&mut redactor, capture),
-            answer,
+            response,
             probe,
         };
         // Serialising strings and lists cannot fail.

@@ -40,7 +40,7 @@ const WORDS: [&str; 14] = [
 /// JSON that is nested deeper is replaced as a whole.
 const DEPTH_MAX: usize = 64;
 
-/// Redacts one request and its answers.
+/// Redacts one request and its responses.
 pub(super) struct Redactor<'a> {
     /// Further names that hold a secret according to the policy, in lower case.
     names: HashSet<String>,

@@ -74,8 +74,8 @@ async fn a_backup_under_traffic_holds_everything_acknowledged_before_it() {
                 let found = copy.peek(&id(key(task, n))).await.expect("readable");
                 match found.map(|record| record.state) {
                     None | Some(State::Dispatched { .. }) => {}
-                    Some(State::Completed { answer, .. }) => {
-                        assert!(n <= after && answer.body == body(n), "{task}, {n}");
+                    Some(State::Completed { response, .. }) => {
+                        assert!(n <= after && response.body == body(n), "{task}, {n}");
                     }
                     other => panic!("{task}, {n}: {other:?}"),
                 }

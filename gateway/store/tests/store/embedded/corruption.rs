@@ -96,8 +96,8 @@ async fn attempt(image: &Path, what: &str, outcomes: &mut Outcomes, damage: impl
     let mut failed = false;
     for n in 0..FINISHED + RUNNING {
         match store.reserve(&id(n), reserve(9), None).await {
-            Ok(ReserveVerdict::Replay { answer, .. }) => {
-                assert!(n < FINISHED && answer.body == body(n), "{what}: another answer for {n}");
+            Ok(ReserveVerdict::Replay { response, .. }) => {
+                assert!(n < FINISHED && response.body == body(n), "{what}: another answer for {n}");
             }
             Ok(ReserveVerdict::Busy { .. }) => assert!(n >= FINISHED, "{what}: {n} is finished"),
             Ok(ReserveVerdict::Unknown { .. }) | Err(_) => failed = true,
@@ -298,7 +298,7 @@ async fn fault_n5_a_table_damaged_under_a_running_store_fails_calls_and_frees_no
         alter_in_place(&dir.path().join(name));
         for n in 0..FINISHED {
             match store.reserve(&id(n), reserve(9), None).await {
-                Ok(ReserveVerdict::Replay { answer, .. }) => assert_eq!(answer.body, body(n)),
+                Ok(ReserveVerdict::Replay { response, .. }) => assert_eq!(response.body, body(n)),
                 Err(error) => {
                     assert_eq!(error.kind(), ErrorKind::Corrupt, "{error:?}");
                     failed += 1;

@@ -192,8 +192,8 @@ impl Acknowledged {
         }
         let all = list_all(&store, usize::MAX, ScanFilter::All).await.expect("readable");
         for (id, record) in all {
-            if let State::Completed { answer, .. } = &record.state {
-                assert_eq!(answer.body, vec![id.0[7]; 1024], "{what}");
+            if let State::Completed { response, .. } = &record.state {
+                assert_eq!(response.body, vec![id.0[7]; 1024], "{what}");
             } else {
                 // On a busy machine its lease may have ended meanwhile.
                 let running = matches!(

@@ -16,8 +16,8 @@ use crate::support::TIMEOUT;
 use crate::support::calls::{finish, id, proceed, replayed, reserve};
 use crate::support::tmpfs::Tmpfs;
 
-/// Nearly the largest answer that a route stores by default.
-const ANSWER: usize = 900 << 10;
+/// Nearly the largest response that a route stores by default.
+const RESPONSE: usize = 900 << 10;
 const FREE_BYTES_MIN: u64 = 12 << 20;
 
 async fn open(path: &Path, free_bytes_min: u64) -> EmbeddedStore {
@@ -35,7 +35,7 @@ fn body(n: u64) -> Vec<u8> {
             state ^= state << 17;
             state.to_be_bytes()
         };
-        (0..ANSWER / 8).flat_map(|_| next()).collect()
+        (0..RESPONSE / 8).flat_map(|_| next()).collect()
     });
     [&n.to_be_bytes()[..], &NOISE].concat()
 }
@@ -78,7 +78,7 @@ async fn reservations_stop_before_compaction_runs_out_of_space() {
     assert!(refused.to_string().contains("disk is full"), "{refused}");
     // A running execution can still finish.
     store.finish(&id(u64::MAX), finish(running, &body(7))).await.expect("stored");
-    // Every stored answer can still be read.
+    // Every stored response can still be read.
     for n in 0..kept {
         assert!(replayed(&store, &id(n)).await == body(n), "answer {n}");
     }

@@ -17,7 +17,7 @@ use crate::support::files::{Random, copy};
 
 const JOURNAL: &str = "data/0.jnl";
 const COMMIT_MARKER: &str = "acknowledged";
-/// Reservations are even writes, their answers odd ones.
+/// Reservations are even writes, their responses odd ones.
 const WRITES: u64 = 4;
 
 /// The disk at an acknowledgement.
@@ -79,8 +79,8 @@ async fn assert_complete(store: &EmbeddedStore, writes: u64, what: &str) {
         let (reserved, finished) = (2 * n < writes, 2 * n + 1 < writes);
         let found = store.peek(&id(n)).await.expect("readable");
         match found.map(|record| record.state) {
-            Some(State::Completed { answer, .. }) => {
-                assert!(2 * n < writes + 1 && answer.body == body(n), "{what}: answer {n}");
+            Some(State::Completed { response, .. }) => {
+                assert!(2 * n < writes + 1 && response.body == body(n), "{what}: answer {n}");
             }
             Some(State::Dispatched { .. }) => assert!(!finished, "{what}: {n} lost its answer"),
             None => assert!(!reserved, "{what}: {n} is lost"),
@@ -106,7 +106,7 @@ mod fault_n2_what_was_acknowledged_is_there_after_any_part_of_the_next_write {
     }
 
     #[tokio::test]
-    async fn first_answer() {
+    async fn first_response() {
         super::fault_n2_what_was_acknowledged_is_there_after_any_part_of_the_next_write(1).await;
     }
 
@@ -116,7 +116,7 @@ mod fault_n2_what_was_acknowledged_is_there_after_any_part_of_the_next_write {
     }
 
     #[tokio::test]
-    async fn second_answer() {
+    async fn second_response() {
         super::fault_n2_what_was_acknowledged_is_there_after_any_part_of_the_next_write(3).await;
     }
 }

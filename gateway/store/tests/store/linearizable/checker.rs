@@ -180,11 +180,11 @@ mod tests {
     }
 
     fn replay() -> Response {
-        let Event::Finish(Finish { ending: Ending::Completed(answer), .. }) = finish(1) else {
+        let Event::Finish(Finish { ending: Ending::Completed(response), .. }) = finish(1) else {
             panic!("an answer")
         };
         Response::Verdict(Verdict::Reserve(ReserveVerdict::Replay {
-            answer: Arc::unwrap_or_clone(answer),
+            response: Arc::unwrap_or_clone(response),
             at: NOW,
             ran_for: Duration::ZERO,
             expires_in: calls::RETENTION,
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_was_lost_may_have_happened_later_or_never() {
+    fn a_response_that_was_lost_may_have_happened_later_or_never() {
         for (last, holds) in [(busy(), true), (replay(), true), (proceeds(1_000), false)] {
             let lost = [
                 call(0, 1, reserve(1), proceeds(1_000)),

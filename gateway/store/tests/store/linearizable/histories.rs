@@ -194,7 +194,7 @@ impl Caller {
                 resolution: match self.rng.below(3) {
                     0 => Resolution::NeverHappened,
                     1 => Resolution::DoneNotKept { status: 204 },
-                    _ => Resolution::Done(answer(number)),
+                    _ => Resolution::Done(response(number)),
                 },
                 retention,
             }),
@@ -227,7 +227,7 @@ impl Caller {
         match self.rng.below(6) {
             0 => {
                 let reason = UnknownReason::ConnectionLost;
-                event.ending = Ending::Unknown { reason, answer: None };
+                event.ending = Ending::Unknown { reason, response: None };
             }
             1 => {
                 let reason = TombstoneReason::TooLarge;
@@ -282,6 +282,6 @@ impl Caller {
     }
 }
 
-fn answer(number: u64) -> Answer {
-    Answer { status: 200, headers: Vec::new(), body: number.to_be_bytes().to_vec() }
+fn response(number: u64) -> StoredResponse {
+    StoredResponse { status: 200, headers: Vec::new(), body: number.to_be_bytes().to_vec() }
 }

@@ -21,7 +21,7 @@ enum Bug {
     /// `Busy` becomes `Proceed`.
     AdmitsSecondCaller,
     /// An old verdict is given again.
-    AnswersFromMemory,
+    RespondsFromMemory,
     /// Any caller can release a reservation.
     ReleasesWithoutOwner,
     /// A reservation is carried out twice, the second time much later.
@@ -30,8 +30,8 @@ enum Bug {
     AcknowledgesEarly,
     /// A different fingerprint is not a mismatch.
     IgnoresFingerprints,
-    /// An answer is cut short.
-    TruncatesAnswers,
+    /// A response is cut short.
+    TruncatesResponses,
     /// A stale owner can finish.
     IgnoresFences,
     /// A record is forgotten.
@@ -41,12 +41,12 @@ enum Bug {
 const ALL: [Bug; 10] = [
     Bug::DropsEndings,
     Bug::AdmitsSecondCaller,
-    Bug::AnswersFromMemory,
+    Bug::RespondsFromMemory,
     Bug::ReleasesWithoutOwner,
     Bug::DuplicatesReservations,
     Bug::AcknowledgesEarly,
     Bug::IgnoresFingerprints,
-    Bug::TruncatesAnswers,
+    Bug::TruncatesResponses,
     Bug::IgnoresFences,
     Bug::Forgets,
 ];
@@ -102,7 +102,7 @@ impl BuggyStore {
             },
             false => event,
         };
-        if self.triggers(Bug::AnswersFromMemory)
+        if self.triggers(Bug::RespondsFromMemory)
             && let Some((kept, verdict)) = self.kept.lock().clone()
             && kept == *id
         {
@@ -119,11 +119,11 @@ impl BuggyStore {
                 let fence = record.map_or(Fence(1), |record| Fence(record.claim.fence.0 + 1));
                 ReserveVerdict::Proceed { fence, now: Timestamp(fence.0) }
             }
-            ReserveVerdict::Replay { mut answer, at, ran_for, expires_in }
-                if self.triggers(Bug::TruncatesAnswers) =>
+            ReserveVerdict::Replay { mut response, at, ran_for, expires_in }
+                if self.triggers(Bug::TruncatesResponses) =>
             {
-                answer.body.pop();
-                ReserveVerdict::Replay { answer, at, ran_for, expires_in }
+                response.body.pop();
+                ReserveVerdict::Replay { response, at, ran_for, expires_in }
             }
             verdict @ (ReserveVerdict::Proceed { .. }
             | ReserveVerdict::Mismatch

@@ -28,7 +28,7 @@ async fn fill(store: &PostgresStore) {
         let refuse_for = if n == 4 { RETENTION } else { Duration::ZERO };
         let claim = labelled(store, &id(n), Reserve { refuse_for, ..reserve(1) }).await;
         let done = Finish { refuse_for, ..finish(claim, b"paid") };
-        let lost = Ending::Unknown { reason: UnknownReason::ConnectionLost, answer: None };
+        let lost = Ending::Unknown { reason: UnknownReason::ConnectionLost, response: None };
         let release = Release { owner: claim.owner, fence: None };
         match n {
             1 | 4 => store.finish(&id(n), done).await.map(drop),

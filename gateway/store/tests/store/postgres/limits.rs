@@ -18,7 +18,7 @@ use crate::support::postgres::{
 const QUICK: Duration = Duration::from_secs(5);
 
 /// A store with the default timeout, in which key 0 is finished.
-async fn with_an_answer(server: &Postgres) -> PostgresStore {
+async fn with_a_response(server: &Postgres) -> PostgresStore {
     let patient = open(config(server)).await;
     let claim = proceed(&patient, &id(0), 1).await;
     patient.finish(&id(0), finish(claim, b"paid")).await.expect("stored");
@@ -42,7 +42,7 @@ async fn until_it_proceeds(store: &PostgresStore, key: u64) {
 #[tokio::test]
 async fn a_foreign_lock_on_the_table_gives_refusals_that_change_nothing() {
     let server = Postgres::with_settings(&[]);
-    let (store, client) = (with_an_answer(&server).await, server.connect("postgres").await);
+    let (store, client) = (with_a_response(&server).await, server.connect("postgres").await);
     client.batch_execute("BEGIN; LOCK oncegate_store").await.expect("locked");
     let error = refusal(&store, 1).await;
     assert!(error.to_string().contains("lock timeout"), "{error}");
@@ -73,13 +73,13 @@ async fn a_foreign_lock_on_one_row_fails_no_other_call_of_its_batch() {
 #[tokio::test]
 async fn a_missing_standby_stops_writes_without_using_up_the_server_s_connections() {
     let server = Postgres::with_settings(&[]);
-    outlasts_a_missing_standby(&server, with_an_answer(&server).await).await;
+    outlasts_a_missing_standby(&server, with_a_response(&server).await).await;
 }
 
 #[tokio::test]
 async fn a_missing_standby_is_noticed_by_a_login_that_acts_as_a_group_role() {
     let server = Postgres::with_settings(&[]);
-    with_an_answer(&server).await.close().await;
+    with_a_response(&server).await.close().await;
     server.sql(
         "CREATE ROLE gateways; GRANT ALL ON oncegate_store TO gateways; \
          CREATE ROLE today LOGIN IN ROLE gateways; ALTER ROLE today SET role = gateways",
@@ -118,7 +118,7 @@ async fn outlasts_a_missing_standby(server: &Postgres, store: PostgresStore) {
 #[tokio::test]
 async fn a_read_only_database_still_replays() {
     let server = Postgres::with_settings(&[]);
-    let store = with_an_answer(&server).await;
+    let store = with_a_response(&server).await;
     server.set("default_transaction_read_only", "on").await;
     until_warned(&store, "read-only").await;
     let error = refusal(&store, 1).await;
@@ -143,7 +143,7 @@ async fn the_store_works_with_fewer_connections_and_says_when_it_gets_none() {
 #[tokio::test]
 async fn a_slow_database_gives_timeouts_and_applies_nothing_later() {
     let server = Postgres::with_settings(&[]);
-    let store = with_an_answer(&server).await;
+    let store = with_a_response(&server).await;
     server.sql(
         "CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS \
          'BEGIN PERFORM pg_sleep(60); RETURN NULL; END'; \
@@ -161,7 +161,7 @@ async fn a_slow_database_gives_timeouts_and_applies_nothing_later() {
 #[tokio::test]
 async fn a_killed_server_gives_refusals_and_has_every_record_afterwards() {
     let mut server = Postgres::with_settings(&[]);
-    let store = with_an_answer(&server).await;
+    let store = with_a_response(&server).await;
     server.kill();
     until("a problem", async || store.health().problem).await;
     assert_eq!(refusal(&store, 1).await.certainty(), Certainty::NotApplied);

@@ -157,10 +157,11 @@ async fn the_sweep_deletes_what_has_expired_and_keeps_only_the_marker_of_a_refus
     clock.pass(2 * MINUTE);
     assert_eq!((store.sweep().await.ok(), rows()), (Some(0), "2503".into()));
     other.batch_execute("COMMIT").await.expect("unlocked");
-    let answers = "SELECT count(*) FROM oncegate_store WHERE position('private' IN value) > 0";
-    assert_eq!(server.sql(answers), "1");
+    let responses = "SELECT count(*) FROM oncegate_store WHERE position('private' IN value) > 0";
+    assert_eq!(server.sql(responses), "1");
     // Without a call: the store does it by itself.
-    until("the sweep", async || (rows() == "2" && server.sql(answers) == "0").then_some(())).await;
+    until("the sweep", async || (rows() == "2" && server.sql(responses) == "0").then_some(()))
+        .await;
     let verdict = store.reserve(&refused, reserve(2), None).await;
     assert!(matches!(verdict, Ok(ReserveVerdict::Expired { .. })), "{verdict:?}");
     clock.pass(refuse_for);

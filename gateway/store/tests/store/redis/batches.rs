@@ -36,7 +36,7 @@ async fn replay_together(store: &dyn Store, count: u64) -> Vec<Vec<u8>> {
 }
 
 #[tokio::test]
-async fn calls_that_arrive_together_share_a_command_and_keep_their_own_answers() {
+async fn calls_that_arrive_together_share_a_command_and_keep_their_own_responses() {
     let server = RedisServer::start();
     let store = redis_store(redis_config(&server)).await;
     let body = |n| format!("answer {n}").into_bytes();
@@ -107,7 +107,7 @@ async fn each_call_of_a_batch_is_stored_on_its_own_terms() {
         let (retention, refuse_for) = (minutes(n), refuse_for(n));
         let mut event = Finish { retention, refuse_for, ..finish(*claim, b"done") };
         if is_unknown(n) {
-            event.ending = Ending::Unknown { reason: UnknownReason::Drain, answer: None };
+            event.ending = Ending::Unknown { reason: UnknownReason::Drain, response: None };
         }
         assert_eq!(store.finish(&id(n), event).await.expect("a verdict"), FinishVerdict::Stored);
     };
@@ -125,7 +125,7 @@ async fn each_call_of_a_batch_is_stored_on_its_own_terms() {
 }
 
 #[tokio::test]
-async fn a_batch_that_ends_early_still_deletes_the_labels_of_its_answers() {
+async fn a_batch_that_ends_early_still_deletes_the_labels_of_its_responses() {
     let server = RedisServer::start();
     let store = redis_store(redis_config(&server)).await;
     let claims = join_all((0..5).map(async |n| labelled(&store, &id(n), reserve(1)).await)).await;
@@ -147,7 +147,7 @@ async fn a_call_that_fails_in_a_batch_fails_no_other() {
     for (n, verdict) in verdicts.into_iter().enumerate() {
         let verdict = verdict.expect("a verdict");
         let unreadable =
-            ReserveVerdict::Unknown { reason: UnknownReason::Unreadable, answer: None };
+            ReserveVerdict::Unknown { reason: UnknownReason::Unreadable, response: None };
         match n {
             5 => assert_eq!(verdict, unreadable),
             _ => assert!(matches!(verdict, ReserveVerdict::Proceed { .. }), "{verdict:?}"),

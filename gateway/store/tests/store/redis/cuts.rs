@@ -295,9 +295,9 @@ cuts! {
     fault_c3_busy_is_cut_at_every_byte: ["C3.busy"], Busy, Client, false;
     fault_c3_a_mismatch_is_cut_at_every_byte: ["C3.mismatch"], Mismatch, Client, false;
     fault_d3_the_go_of_two_phases_is_cut_at_every_byte: ["D3"], Dispatch, Client, false;
-    fault_g1_the_answer_to_an_ending_is_cut_at_every_byte: ["G1"], Finish, Client, false;
-    fault_g1_the_answer_to_a_release_is_cut_at_every_byte: ["G1.release"], Release, Client, false;
-    fault_i7_the_answer_to_a_renewal_is_cut_at_every_byte: ["I7.cut"], Renew, Client, false;
+    fault_g1_the_response_to_an_ending_is_cut_at_every_byte: ["G1"], Finish, Client, false;
+    fault_g1_the_response_to_a_release_is_cut_at_every_byte: ["G1.release"], Release, Client, false;
+    fault_i7_the_response_to_a_renewal_is_cut_at_every_byte: ["I7.cut"], Renew, Client, false;
     fault_c7_forgotten_scripts_and_a_cut_at_every_byte: ["C7.cut"], Reserve, Client, true;
     fault_c2_a_reservation_is_cut_at_every_byte: ["C2.reserve"], Reserve, Server, false;
     fault_c2_a_dispatch_is_cut_at_every_byte: ["C2.dispatch"], Dispatch, Server, false;
@@ -375,11 +375,11 @@ async fn garbled(how: How, id_of_row: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn fault_c12_repeated_answers_are_nobody_elses() {
+async fn fault_c12_repeated_responses_are_nobody_elses() {
     garbled(How::Repeat, "C12.repeated").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn fault_c3_late_answers_are_still_their_own() {
+async fn fault_c3_late_responses_are_still_their_own() {
     garbled(How::Delay, "C3.late").await;
 }

@@ -70,8 +70,8 @@ async fn a_listing_reads_many_records_with_each_command_and_large_ones_whole() {
     listed.sort_unstable_by_key(|(id, _)| *id);
     assert_eq!(listed.len(), 500);
     for (n, (found, record)) in (0..).zip(listed) {
-        let State::Completed { answer, .. } = record.state else { panic!("record {n}") };
-        assert!(found == id(n) && answer.body == body(n), "record {n}");
+        let State::Completed { response, .. } = record.state else { panic!("record {n}") };
+        assert!(found == id(n) && response.body == body(n), "record {n}");
     }
 }
 

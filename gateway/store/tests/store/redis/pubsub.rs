@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use oncegate_core::{
-    Answer, Claim, Ending, Finish, Release, ReleaseVerdict, ReserveVerdict, Resolution, Resolve,
-    ResolveVerdict, UnknownReason,
+    Claim, Ending, Finish, Release, ReleaseVerdict, ReserveVerdict, Resolution, Resolve,
+    ResolveVerdict, StoredResponse, UnknownReason,
 };
 use oncegate_store::{ErrorKind, RedisStore, Store, Watch};
 use oncegate_test_support::redis::RedisServer;
@@ -34,8 +34,8 @@ async fn is_silent(watch: &mut Watch) -> bool {
 }
 
 fn subscribers(server: &RedisServer, n: u64) -> String {
-    let answer = server.cli(&["PUBSUB", "NUMSUB", &redis_name(&id(n))]);
-    answer.lines().last().unwrap_or_default().to_owned()
+    let response = server.cli(&["PUBSUB", "NUMSUB", &redis_name(&id(n))]);
+    response.lines().last().unwrap_or_default().to_owned()
 }
 
 #[tokio::test]
@@ -57,12 +57,12 @@ async fn every_kind_of_ending_notifies_watchers() {
     let claim = proceed(&theirs, &id(3), 1).await;
     let mut watch = ours.watch(&id(3)).await.expect("a watch");
     let reason = UnknownReason::ConnectionLost;
-    let ending = Ending::Unknown { reason, answer: None };
+    let ending = Ending::Unknown { reason, response: None };
     let unknown = Finish { ending, ..finish(claim, b"") };
     theirs.finish(&id(3), unknown).await.expect("stored");
     assert_notified(&mut watch).await;
-    let answer = Answer { status: 200, headers: Vec::new(), body: Vec::new() };
-    let resolution = Resolution::Done(answer);
+    let response = StoredResponse { status: 200, headers: Vec::new(), body: Vec::new() };
+    let resolution = Resolution::Done(response);
     let resolve = Resolve { fence: None, resolution, retention: RETENTION };
     let resolved = theirs.resolve(&id(3), resolve).await.expect("a verdict");
     assert_eq!(resolved, ResolveVerdict::Resolved);

@@ -257,7 +257,7 @@ async fn a_redis_that_takes_no_writes_acknowledges_nothing() {
 }
 
 #[tokio::test]
-async fn an_answer_counts_as_stored_once_replicas_have_it() {
+async fn a_response_counts_as_stored_once_replicas_have_it() {
     let server = RedisServer::start();
     let replica = replica_of(&server);
     let store = redis_store(with_short_wait(redis_config(&server))).await;

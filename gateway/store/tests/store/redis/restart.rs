@@ -68,7 +68,7 @@ async fn forgotten_scripts_are_not_noticed_by_callers() {
 }
 
 #[tokio::test]
-async fn a_hanging_redis_times_out_and_its_late_answers_reach_nobody() {
+async fn a_hanging_redis_times_out_and_its_late_responses_reach_nobody() {
     let server = RedisServer::start();
     let timeout = Duration::from_secs(1);
     let store = redis_store(RedisConfig { timeout, ..redis_config(&server) }).await;
@@ -91,7 +91,7 @@ async fn a_hanging_redis_times_out_and_its_late_answers_reach_nobody() {
 }
 
 #[tokio::test]
-async fn a_caller_that_leaves_does_not_shift_the_answers() {
+async fn a_caller_that_leaves_does_not_shift_the_responses() {
     let server = RedisServer::start();
     let store = redis_store(redis_config(&server)).await;
     for n in 0..20 {
@@ -118,7 +118,7 @@ async fn a_slow_reply_does_not_close_the_shared_connection() {
     }
     let claim = proceed(&direct, &id(4), 1).await;
     direct.finish(&id(4), finish(claim, b"small")).await.expect("stored");
-    // Some 400 ms for each large answer.
+    // Some 400 ms for each large response.
     let throttle = Some((32 << 10, Duration::from_millis(30)));
     let proxy =
         FaultProxy::start_with(server.address(), Network { throttle, ..Network::default() });

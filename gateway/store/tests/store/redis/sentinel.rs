@@ -39,10 +39,10 @@ async fn fault_j3_a_killed_primary_is_replaced_and_the_store_follows_by_itself()
         assert!(passing.contains(&error.kind()), "{error:?}");
     }
     setup.until_failed_over(0);
-    // The answer and the reservation that the replicas acknowledged have survived.
+    // The response and the reservation that the replicas acknowledged have survived.
     let (result, _) = reserve_with_retries(&store, &id(1), reserve(200)).await;
-    let ReserveVerdict::Replay { answer, .. } = result else { panic!("{result:?}") };
-    assert_eq!(answer.body, b"done");
+    let ReserveVerdict::Replay { response, .. } = result else { panic!("{result:?}") };
+    assert_eq!(response.body, b"done");
     let (result, _) = reserve_with_retries(&store, &id(2), reserve(2)).await;
     assert!(matches!(result, ReserveVerdict::Busy { .. }), "{result:?}");
     let finished = async {
@@ -53,8 +53,8 @@ async fn fault_j3_a_killed_primary_is_replaced_and_the_store_follows_by_itself()
     };
     tokio::time::timeout(3 * TIMEOUT, finished).await.expect("the ending is stored");
     let (result, _) = reserve_with_retries(&store, &id(2), reserve(200)).await;
-    let ReserveVerdict::Replay { answer, .. } = result else { panic!("{result:?}") };
-    assert_eq!(answer.body, b"late");
+    let ReserveVerdict::Replay { response, .. } = result else { panic!("{result:?}") };
+    assert_eq!(response.body, b"late");
 
     // The old primary restarts as a primary. The store must not use it.
     setup.nodes()[0].restart();
@@ -75,8 +75,8 @@ async fn fault_j6_an_ordered_failover_loses_nothing_that_replicas_had() {
     let next = setup.fail_over();
     for n in 0..50 {
         let (result, _) = reserve_with_retries(&store, &id(n), reserve(9)).await;
-        let ReserveVerdict::Replay { answer, .. } = result else { panic!("{n}: {result:?}") };
-        assert_eq!(answer.body, n.to_be_bytes());
+        let ReserveVerdict::Replay { response, .. } = result else { panic!("{n}: {result:?}") };
+        assert_eq!(response.body, n.to_be_bytes());
     }
     setup.until_steady();
     let (result, _) = reserve_with_retries(&store, &id(50), reserve(1)).await;

@@ -139,7 +139,7 @@ async fn a_key_of_another_redis_type_is_unknown() {
     let server = RedisServer::start();
     let store = redis_store(redis_config(&server)).await;
     server.cli(&["RPUSH", &redis_name(&id(1)), "not ours"]);
-    let unreadable = ReserveVerdict::Unknown { reason: UnknownReason::Unreadable, answer: None };
+    let unreadable = ReserveVerdict::Unknown { reason: UnknownReason::Unreadable, response: None };
     // This must be a verdict: a route that runs without its store would take an error for an
     // outage.
     assert_eq!(store.reserve(&id(1), reserve(1), None).await.expect("a verdict"), unreadable);
@@ -193,7 +193,7 @@ async fn a_foreign_string_in_place_of_a_record_is_unknown() {
     server.cli(&["SET", &redis_name(&id(1)), "not ours"]);
     let result = store.reserve(&id(1), reserve(1), None).await.expect("a verdict");
     let reason = UnknownReason::Unreadable;
-    assert_eq!(result, ReserveVerdict::Unknown { reason, answer: None });
+    assert_eq!(result, ReserveVerdict::Unknown { reason, response: None });
 }
 
 #[tokio::test]

@@ -31,7 +31,7 @@ pub(crate) fn finish(claim: Claim, body: &[u8]) -> Finish {
     Finish {
         claim,
         fingerprint: Fingerprint { version: 1, digest: [1; 32] },
-        ending: Ending::Completed(Arc::new(Answer {
+        ending: Ending::Completed(Arc::new(StoredResponse {
             status: 200,
             headers: vec![("content-type".into(), b"text/plain".to_vec())],
             body: body.to_vec(),
@@ -54,7 +54,7 @@ pub(crate) async fn proceed(store: &dyn Store, id: &Identity, owner: u8) -> Clai
 /// The body that another caller gets replayed.
 pub(crate) async fn replayed(store: &dyn Store, id: &Identity) -> Vec<u8> {
     match store.reserve(id, reserve(200), None).await {
-        Ok(ReserveVerdict::Replay { answer, .. }) => answer.body,
+        Ok(ReserveVerdict::Replay { response, .. }) => response.body,
         other => panic!("expected a replay: {other:?}"),
     }
 }

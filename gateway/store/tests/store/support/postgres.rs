@@ -109,7 +109,7 @@ pub(crate) async fn until_refused(store: &PostgresStore, text: &str) {
     until(text, async || store.health().problem.filter(|why| why.contains(text))).await;
 }
 
-/// Finishes a key with the answer `paid`.
+/// Finishes a key with the response `paid`.
 pub(crate) async fn pay(store: &PostgresStore, key: u64) {
     let claim = proceed(store, &id(key), 1).await;
     store.finish(&id(key), finish(claim, b"paid")).await.expect("stored");

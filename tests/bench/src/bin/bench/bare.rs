@@ -12,10 +12,10 @@ use crate::trials::Trial;
 const TOGETHER: usize = 10;
 const BATCHES: usize = 1_000;
 
-/// The sizes in P16: a running record, its label, and the answer with its headers.
+/// The sizes in P16: a running record, its label, and the response with its headers.
 const RECORD: usize = 87;
 const LABEL: usize = 58;
-const ANSWER: usize = 400;
+const RESPONSE: usize = 400;
 
 /// The value of key number `n`. Lua keeps one copy of equal strings, which real records never are.
 fn value(n: usize, bytes: usize) -> String {
@@ -31,7 +31,7 @@ pub(crate) fn commands(trial: &Trial<'_>) -> Result<Vec<Finding>> {
     let of_gateway = |first: usize| {
         let keys = first..first + TOGETHER;
         let names: Vec<_> = keys.clone().map(|n| format!("oncegate:{{{n:064}}}")).collect();
-        [&[RECORD, LABEL][..], &[RECORD + ANSWER]].map(|sizes| {
+        [&[RECORD, LABEL][..], &[RECORD + RESPONSE]].map(|sizes| {
             let mut batch = redis::pipe();
             batch.cmd("EVALSHA").arg(&bare).arg(TOGETHER).arg(&names);
             for bytes in sizes {
@@ -42,12 +42,12 @@ pub(crate) fn commands(trial: &Trial<'_>) -> Result<Vec<Finding>> {
     };
     let of_floor = |first: usize| {
         let [mut reserves, mut completes] = [redis::pipe(), redis::pipe()];
-        // Under the load of P16, its digest and its answer are the same for every key.
-        let (digest, answer) = (value(0, 32), value(0, ANSWER));
+        // Under the load of P16, its digest and its response are the same for every key.
+        let (digest, response) = (value(0, 32), value(0, RESPONSE));
         for n in first..first + TOGETHER {
             let call = (1, format!("floor:{n:026}"), &digest, value(n, 16));
             reserves.cmd("EVALSHA").arg(&reserve).arg(&call).arg(30_000);
-            completes.cmd("EVALSHA").arg(&complete).arg(&call).arg(&answer).arg(3_600_000);
+            completes.cmd("EVALSHA").arg(&complete).arg(&call).arg(&response).arg(3_600_000);
         }
         [reserves, completes]
     };

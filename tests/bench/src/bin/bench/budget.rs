@@ -1,4 +1,4 @@
-//! The gateway's memory when many large answers end together, and Redis is slow.
+//! The gateway's memory when many large responses end together, and Redis is slow.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -10,10 +10,10 @@ use crate::contenders::syncing;
 use crate::gateway::{self, Setup};
 use crate::load::LoadRun;
 use crate::trials::Trial;
-use crate::{answers, nginx};
+use crate::{nginx, responses};
 
-const ANSWERS: f64 = 1_000.0;
-const ANSWER_BYTES: usize = 1_000_000;
+const RESPONSES: f64 = 1_000.0;
+const RESPONSE_BYTES: usize = 1_000_000;
 const BUDGET_MIB: f64 = 256.0;
 /// What the manual allows besides the budget: for the program, and for each operation with its client's
 /// connection.
@@ -26,9 +26,9 @@ const LATENCY: Duration = Duration::from_millis(1);
 const END_AFTER: Duration = Duration::from_secs(3);
 const STORED_WITHIN: Duration = Duration::from_secs(120);
 
-pub(crate) fn large_answers(trial: &Trial<'_>) -> Result<Vec<Finding>> {
-    let (count, budget_mib) = ((ANSWERS * trial.share) as usize, BUDGET_MIB * trial.share);
-    let upstream = nginx::upstream_of(&answers::order(ANSWER_BYTES), trial.scratch)?;
+pub(crate) fn large_responses(trial: &Trial<'_>) -> Result<Vec<Finding>> {
+    let (count, budget_mib) = ((RESPONSES * trial.share) as usize, BUDGET_MIB * trial.share);
+    let upstream = nginx::upstream_of(&responses::order(RESPONSE_BYTES), trial.scratch)?;
     let redis = syncing("no");
     let network = Network { latency: LATENCY, ..Network::default() };
     let slow = FaultProxy::start_in_background_with(redis.address(), network);
@@ -48,7 +48,7 @@ pub(crate) fn large_answers(trial: &Trial<'_>) -> Result<Vec<Finding>> {
     let report = LoadRun::start(&gateway, &format!("{load} --connections {count}"))?.report()?;
     ensure!(report.statuses.get(&200) == Some(&(count as u64)), "answered: {:?}", report.statuses);
 
-    // Without the upstream, only a stored answer gives 200. Some may still be on their way to Redis.
+    // Without the upstream, only a stored response gives 200. Some may still be on their way to Redis.
     let other = start("budget-replays", &redis.url())?;
     let deadline = Instant::now() + STORED_WITHIN;
     drop(upstream);

@@ -12,9 +12,9 @@ use crate::gateway::{self, Setup};
 use crate::load::LoadRun;
 use crate::process::Process;
 use crate::trials::Trial;
-use crate::{answers, nginx};
+use crate::{nginx, responses};
 
-/// The size of an answer, and the requests of a turn. The targets apply from [`LARGE`].
+/// The size of a response, and the requests of a turn. The targets apply from [`LARGE`].
 const LOADS: [(usize, f64); 5] =
     [(300, 4_000.0), (2_000, 4_000.0), (5_000, 4_000.0), (20_000, 1_500.0), (100_000, 400.0)];
 const LARGE: usize = 5_000;
@@ -41,7 +41,7 @@ pub(crate) fn sizes_and_costs(trial: &Trial<'_>) -> Result<Vec<Finding>> {
     println!("\n| JSON answer | bytes in Redis | compressed | compressed and sealed |");
     println!("| --- | --- | --- | --- |");
     for (bytes, requests) in LOADS {
-        let upstream = nginx::upstream_of(&answers::order(bytes), trial.scratch)?;
+        let upstream = nginx::upstream_of(&responses::order(bytes), trial.scratch)?;
         let start = |name, sections, environment| -> Result<Site> {
             let redis = syncing("everysec");
             let setup =

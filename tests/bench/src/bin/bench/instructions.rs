@@ -25,7 +25,7 @@ const ONE_BY_ONE: &str = "--connections 1 --seconds 300";
 /// An operation that runs for longer than the count takes.
 const RUNNING: &str = "--keys known --known 1 --path /slowest?seconds=600";
 
-/// Name, arguments of `loadgen`, and the status of the answers. `TURN` makes keys new.
+/// Name, arguments of `loadgen`, and the status of the responses. `TURN` makes keys new.
 const KINDS: [(&str, &str, u16); 7] = [
     ("passed_through", "--path /open", 200),
     ("first", "--keys fresh --label TURN", 200),

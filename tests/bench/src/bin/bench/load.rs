@@ -74,7 +74,7 @@ impl LoadRun {
         serde_json::from_str(&said).context("loadgen failed")
     }
 
-    /// As [`LoadRun::report`]. Every answer must have this status.
+    /// As [`LoadRun::report`]. Every response must have this status.
     pub(crate) fn answered(self, status: u16) -> Result<Report> {
         let report = self.report()?;
         let Report { done, errors, statuses, .. } = &report;

@@ -6,7 +6,6 @@
 //!
 //! `bench --only P2` measures one target in about a minute.
 
-mod answers;
 mod bare;
 mod baseline;
 mod budget;
@@ -31,6 +30,7 @@ mod profile;
 mod recipes;
 mod replica;
 mod report;
+mod responses;
 mod rounds;
 mod series;
 mod shapes;

@@ -15,7 +15,7 @@ const LUA: &str = "load_module /usr/lib/nginx/modules/ndk_http_module.so;\n\
                    load_module /usr/lib/nginx/modules/ngx_http_lua_module.so;\n";
 
 /// What the upstream answers, about 300 bytes.
-const ANSWER: &str = r#"{"id":"ord_8F3KQ2","status":"accepted","currency":"EUR","amount":4999,"items":[{"sku":"A-1047","quantity":2,"price":1999},{"sku":"S-0001","quantity":1,"price":1001}],"customer":"cus_51XW","created":"2026-01-12T09:14:07Z","links":{"self":"/v1/orders/ord_8F3KQ2","cancel":"/v1/orders/ord_8F3KQ2/cancel"}}"#;
+const RESPONSE: &str = r#"{"id":"ord_8F3KQ2","status":"accepted","currency":"EUR","amount":4999,"items":[{"sku":"A-1047","quantity":2,"price":1999},{"sku":"S-0001","quantity":1,"price":1001}],"customer":"cus_51XW","created":"2026-01-12T09:14:07Z","links":{"self":"/v1/orders/ord_8F3KQ2","cancel":"/v1/orders/ord_8F3KQ2/cancel"}}"#;
 
 /// Only the proxies are compared, so an upstream never closes their connections.
 const KEEP_CONNECTIONS: &str = "keepalive_requests 1000000000;\nkeepalive_timeout 1h;\n";
@@ -24,16 +24,16 @@ const KEEP_CONNECTIONS: &str = "keepalive_requests 1000000000;\nkeepalive_timeou
 const SLOW_SECONDS: &str = "0.05";
 
 /// Answers everything at once, and `/slow` after a while. `/receipts` confirms the receipt, and
-/// `/varied` has a random id in its answer.
+/// `/varied` has a random id in its response.
 pub(crate) fn upstream(scratch: &Path) -> Result<Process> {
     upstream_with("", scratch)
 }
 
-/// The same, but every path has this answer. With `?at=SECONDS`, it comes when that time since 1970 is
+/// The same, but every path has this response. With `?at=SECONDS`, it comes when that time since 1970 is
 /// reached.
-pub(crate) fn upstream_of(answer: &str, scratch: &Path) -> Result<Process> {
+pub(crate) fn upstream_of(response: &str, scratch: &Path) -> Result<Process> {
     let file = scratch.join("answer.json");
-    fs::write(&file, answer)?;
+    fs::write(&file, response)?;
     let location = format!(
         "location ~ . {{ content_by_lua_block {{\n\
          local answer = package.loaded.answer or io.open({file:?}):read('*a')\n\
@@ -63,22 +63,22 @@ pub(crate) fn application(key_set: &str, has_http2: bool, scratch: &Path) -> Res
          location = /lost {{ return 502; }}\n\
          location / {{ content_by_lua_file {file:?}; }}\n"
     );
-    let http = format!("{KEEP_CONNECTIONS}init_by_lua_block {{ ORDER = '{ANSWER}' }}\n");
+    let http = format!("{KEEP_CONNECTIONS}init_by_lua_block {{ ORDER = '{RESPONSE}' }}\n");
     let setup = NginxSetup { workers: 1, modules: LUA, http: &http, server: &server };
     start("application", address, setup, scratch)
 }
 
 fn upstream_with(location: &str, scratch: &Path) -> Result<Process> {
     let address = free_address()?;
-    let varied = ANSWER.replacen("ord_8F3KQ2", "$request_id", 1);
+    let varied = RESPONSE.replacen("ord_8F3KQ2", "$request_id", 1);
     let server = format!(
         "{location}listen {address} backlog=4096;\n\
          default_type application/json;\n\
          client_max_body_size 64m;\n\
-         location / {{ return 200 '{ANSWER}'; }}\n\
-         location = /receipts {{ add_header Idempotency-Receipt $http_idempotency_receipt; return 200 '{ANSWER}'; }}\n\
+         location / {{ return 200 '{RESPONSE}'; }}\n\
+         location = /receipts {{ add_header Idempotency-Receipt $http_idempotency_receipt; return 200 '{RESPONSE}'; }}\n\
          location = /varied {{ return 200 '{varied}'; }}\n\
-         location /slow {{ content_by_lua_block {{ ngx.sleep(tonumber(ngx.var.arg_seconds or {SLOW_SECONDS})) ngx.print('{ANSWER}') }} }}\n"
+         location /slow {{ content_by_lua_block {{ ngx.sleep(tonumber(ngx.var.arg_seconds or {SLOW_SECONDS})) ngx.print('{RESPONSE}') }} }}\n"
     );
     start(
         "upstream",
@@ -93,7 +93,7 @@ pub(crate) fn proxy(upstream: SocketAddr, scratch: &Path) -> Result<Process> {
     proxy_with("nginx", "", "", upstream, scratch)
 }
 
-/// The same, but each piece of an answer is passed on as soon as it arrives.
+/// The same, but each piece of a response is passed on as soon as it arrives.
 pub(crate) fn unbuffered_proxy(upstream: SocketAddr, scratch: &Path) -> Result<Process> {
     proxy_with("nginx-unbuffered", "", "proxy_buffering off;\n", upstream, scratch)
 }

@@ -31,7 +31,7 @@ impl Process {
         address: SocketAddr,
         scratch: &Path,
     ) -> Result<Self> {
-        ensure!(!answers(address), "{name}: somebody else listens on {address}");
+        ensure!(!responds(address), "{name}: somebody else listens on {address}");
         let log = scratch.join(format!("{name}.log"));
         let output = File::create(&log)?;
         let stdio = [Stdio::null(), output.try_clone()?.into(), output.into()];
@@ -41,7 +41,7 @@ impl Process {
         let is_slow = command.get_program() == "valgrind";
         let deadline =
             Instant::now() + if is_slow { START_UNDER_VALGRIND_WITHIN } else { START_WITHIN };
-        while !answers(address) {
+        while !responds(address) {
             let ended = process.child.try_wait()?;
             if ended.is_some() || Instant::now() > deadline {
                 let said = fs::read_to_string(&log).unwrap_or_default();
@@ -75,7 +75,7 @@ impl Process {
     }
 }
 
-pub(crate) fn answers(address: SocketAddr) -> bool {
+pub(crate) fn responds(address: SocketAddr) -> bool {
     match TcpStream::connect_timeout(&address, Duration::from_secs(1)) {
         Ok(_) => true,
         Err(error) => error.kind() == ErrorKind::TimedOut,

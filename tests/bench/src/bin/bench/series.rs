@@ -24,7 +24,7 @@ pub(crate) struct Load {
     pub(crate) keys: &'static str,
     pub(crate) requests: u64,
     pub(crate) connections: usize,
-    /// Requests a second; otherwise as many as get answers.
+    /// Requests a second; otherwise as many as get responses.
     pub(crate) rate: Option<u32>,
     /// As `loadgen` calls it.
     pub(crate) body: &'static str,
@@ -133,7 +133,7 @@ pub(crate) struct Sample {
     pub(crate) p99_us: f64,
     pub(crate) p999_us: f64,
     pub(crate) done: u64,
-    /// Requests without an answer, or with one that was not expected.
+    /// Requests without a response, or with one that was not expected.
     pub(crate) bad: u64,
     pub(crate) memory_bytes: u64,
     pub(crate) load_average: f64,

@@ -17,7 +17,7 @@ use crate::trials::Trial;
 
 /// `max_body` in the policy of `init`.
 const BODY_BYTES: usize = 16 << 20;
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(300);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The growth of a new gateway's memory by one body, as a ratio to its bytes.
 pub(crate) fn peak_memory(trial: &Trial<'_>) -> Result<Vec<Finding>> {
@@ -44,7 +44,7 @@ pub(crate) fn peak_memory(trial: &Trial<'_>) -> Result<Vec<Finding>> {
 
 fn post(gateway: &Process, key: &str, media_type: &str, body: &[u8]) -> Result<()> {
     let mut stream = TcpStream::connect(gateway.address)?;
-    stream.set_read_timeout(Some(ANSWER_TIMEOUT))?;
+    stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
     write!(
         stream,
         "POST /v1/orders HTTP/1.1\r\nHost: shop\r\n{CALLER}\r\nIdempotency-Key: {key}\r\n\

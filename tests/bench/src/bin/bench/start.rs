@@ -20,7 +20,7 @@ const COMPILED_BEFORE: &str = "[plugin_cache]\ndirectory = \"compiled\"\n\n\
 
 /// A gateway on Redis is started, and asked to execute something as soon as it listens. So is nginx with
 /// Lua. The gateway's first start compiles the plugin.
-pub(crate) fn first_answer(trial: &Trial<'_>) -> Result<Vec<Finding>> {
+pub(crate) fn first_response(trial: &Trial<'_>) -> Result<Vec<Finding>> {
     let upstream = nginx::upstream(trial.scratch)?;
     let redis = RedisServer::start();
     let (store, scripts) = (&redis.url(), nginx::load_scripts(&redis));
@@ -54,8 +54,8 @@ fn execute(address: SocketAddr, key: usize) -> Result<()> {
         "POST /v1/orders HTTP/1.1\r\nHost: {address}\r\nIdempotency-Key: start-{key}\r\n\
          {CALLER}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
     )?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer)?;
-    ensure!(answer.starts_with("HTTP/1.1 200 "), "the first answer was {answer:?}");
+    let mut response = String::new();
+    stream.read_to_string(&mut response)?;
+    ensure!(response.starts_with("HTTP/1.1 200 "), "the first answer was {response:?}");
     Ok(())
 }

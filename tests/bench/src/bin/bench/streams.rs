@@ -105,12 +105,12 @@ fn first_event_ms(proxy: &mut Proxy, samples: usize) -> Result<f64> {
 }
 
 fn ping(redis: &mut TcpStream) -> Result<Duration> {
-    let mut answer = [0; 7];
+    let mut response = [0; 7];
     let start = Instant::now();
     redis.write_all(b"PING\r\n")?;
-    redis.read_exact(&mut answer)?;
+    redis.read_exact(&mut response)?;
     let took = start.elapsed();
-    ensure!(&answer == b"+PONG\r\n", "Redis did not answer PING");
+    ensure!(&response == b"+PONG\r\n", "Redis did not answer PING");
     Ok(took)
 }
 

@@ -137,7 +137,7 @@ pub(crate) struct Connection {
     wire: Transport,
     pub(crate) request: Vec<u8>,
     written: usize,
-    answer: Vec<u8>,
+    response: Vec<u8>,
     /// When the request in flight was due.
     due: Option<Instant>,
 }
@@ -150,7 +150,7 @@ impl Connection {
         request: Vec<u8>,
     ) -> Result<Self> {
         let wire = watched(dial, epoll, index)?;
-        Ok(Self { wire, request, written: 0, answer: Vec::with_capacity(1024), due: None })
+        Ok(Self { wire, request, written: 0, response: Vec::with_capacity(1024), due: None })
     }
 
     /// Closing the old socket removes it from the epoll set.
@@ -164,7 +164,7 @@ impl Connection {
     pub(crate) fn begin(&mut self, due: Instant) -> Progress {
         self.due = Some(due);
         self.written = 0;
-        self.answer.clear();
+        self.response.clear();
         self.send().map_or(Progress::Broken, |()| Progress::Waiting)
     }
 
@@ -202,12 +202,12 @@ impl Connection {
             if bytes == 0 {
                 return Err(ErrorKind::UnexpectedEof.into());
             }
-            self.answer.extend_from_slice(&buffer[..bytes]);
-            let answer = match speech {
-                Protocol::Http => whole(&self.answer)?,
-                Protocol::Redis => self.answer.ends_with(b"\r\n").then_some((200, false)),
+            self.response.extend_from_slice(&buffer[..bytes]);
+            let response = match speech {
+                Protocol::Http => whole(&self.response)?,
+                Protocol::Redis => self.response.ends_with(b"\r\n").then_some((200, false)),
             };
-            if let Some((status, last)) = answer {
+            if let Some((status, last)) = response {
                 // A response may arrive before the request is fully sent. Then the connection
                 // cannot be reused.
                 return Ok((status, last || self.written < self.request.len()));
@@ -224,12 +224,12 @@ fn watched(dial: &Connector, epoll: &Epoll, index: usize) -> Result<Transport> {
     Ok(wire)
 }
 
-/// Status of an answer, and whether it is the connection's last; `None` while some of it is missing.
-fn whole(answer: &[u8]) -> io::Result<Option<(u16, bool)>> {
+/// Status of a response, and whether it is the connection's last; `None` while some of it is missing.
+fn whole(response: &[u8]) -> io::Result<Option<(u16, bool)>> {
     let broken = |_| io::Error::from(ErrorKind::InvalidData);
     let mut headers = [EMPTY_HEADER; HEADERS_MAX];
     let mut head = Response::new(&mut headers);
-    let Status::Complete(end) = head.parse(answer).map_err(broken)? else { return Ok(None) };
+    let Status::Complete(end) = head.parse(response).map_err(broken)? else { return Ok(None) };
     let (mut length, mut chunked, mut last) = (0, false, false);
     for header in head.headers.iter() {
         if header.name.eq_ignore_ascii_case("content-length") {
@@ -241,7 +241,7 @@ fn whole(answer: &[u8]) -> io::Result<Option<(u16, bool)>> {
             last = header.value.eq_ignore_ascii_case(b"close");
         }
     }
-    let body = &answer[end..];
+    let body = &response[end..];
     let ended = if chunked { all_chunks(body)? } else { body.len() >= length };
     Ok(ended.then_some((head.code.unwrap_or_default(), last)))
 }
@@ -265,15 +265,15 @@ fn all_chunks(mut body: &[u8]) -> io::Result<bool> {
 mod tests {
     use super::*;
 
-    fn check(answer: &str, expected: Option<(u16, bool)>) {
-        assert_eq!(whole(answer.as_bytes()).expect("an answer"), expected, "{answer:?}");
-        for cut in 0..answer.len() {
-            assert_eq!(whole(&answer.as_bytes()[..cut]).expect("a part"), None, "{cut}");
+    fn check(response: &str, expected: Option<(u16, bool)>) {
+        assert_eq!(whole(response.as_bytes()).expect("an answer"), expected, "{response:?}");
+        for cut in 0..response.len() {
+            assert_eq!(whole(&response.as_bytes()[..cut]).expect("a part"), None, "{cut}");
         }
     }
 
     #[test]
-    fn an_answer_ends_where_its_head_says() {
+    fn a_response_ends_where_its_head_says() {
         check("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok", Some((200, false)));
         check("HTTP/1.1 409 Conflict\r\nConnection: close\r\n\r\n", Some((409, true)));
         check(

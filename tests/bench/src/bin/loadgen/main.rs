@@ -50,7 +50,7 @@ struct Arguments {
     /// Kept connections, each with one request at a time.
     #[arg(long, default_value_t = 64)]
     connections: usize,
-    /// Requests a second, evenly; without it as many as get answers.
+    /// Requests a second, evenly; without it as many as get responses.
     #[arg(long)]
     rate: Option<f64>,
     /// Which idempotency keys are sent.

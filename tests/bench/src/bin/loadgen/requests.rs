@@ -28,7 +28,7 @@ pub(crate) enum Keys {
     Fresh,
     /// The same few again and again, as `fresh` sends them first.
     Known,
-    /// All send one key, another every 40 ms: where an answer takes longer, all but one meet an
+    /// All send one key, another every 40 ms: where a response takes longer, all but one meet an
     /// operation that is still running.
     Contested,
 }

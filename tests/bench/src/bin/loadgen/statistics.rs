@@ -22,14 +22,14 @@ pub(crate) struct Statistics {
 pub(crate) struct Report {
     /// Answers, of whatever status.
     done: u64,
-    /// Requests whose connection ended without an answer, or whose time was over.
+    /// Requests whose connection ended without a response, or whose time was over.
     errors: u64,
     statuses: BTreeMap<u16, u64>,
     per_second: f64,
     p50_us: f64,
     p99_us: f64,
     p999_us: f64,
-    /// Processor time of this process for one answer.
+    /// Processor time of this process for one response.
     cpu_us: f64,
 }
 

@@ -10,7 +10,7 @@ use http::response::Parts;
 use http::{HeaderName, HeaderValue, Request, Response, StatusCode};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
-use oncegate_yardsticks::{Answer, Body, ServerOptions, Upstream, refuse, serve, whole};
+use oncegate_yardsticks::{Body, Respond, ServerOptions, Upstream, refuse, serve, whole};
 use redis::Script;
 use redis::aio::MultiplexedConnection;
 use sha2::{Digest, Sha256};
@@ -63,8 +63,8 @@ impl Floor {
             Some(_) => return thaw(stored.unwrap_or_default().into()).context("a broken record"),
         }
 
-        let answer = self.upstream.send(Request::from_parts(head, whole(body))).await;
-        let (head, body) = answer.into_parts();
+        let response = self.upstream.send(Request::from_parts(head, whole(body))).await;
+        let (head, body) = response.into_parts();
         let body = body.collect().await.map_err(anyhow::Error::from_boxed)?.to_bytes();
         let mut complete = self.complete.key(&key);
         complete.arg(&asked[..]).arg(&owner).arg(freeze(&head, &body)).arg(RETENTION_MS);
@@ -73,8 +73,8 @@ impl Floor {
     }
 }
 
-impl Answer for Floor {
-    async fn answer(&self, request: Request<Incoming>) -> Response<Body> {
+impl Respond for Floor {
+    async fn respond(&self, request: Request<Incoming>) -> Response<Body> {
         self.once(request).await.unwrap_or_else(|_| refuse(StatusCode::SERVICE_UNAVAILABLE))
     }
 }
@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_replay_has_status_headers_and_body_of_the_first_answer() {
+    fn a_replay_has_status_headers_and_body_of_the_first_response() {
         let first = Response::builder().status(201).header("x-id", "7").header("x-id", "8");
         let (head, ()) = first.body(()).expect("an answer").into_parts();
         let again = thaw(freeze(&head, b"made").into()).expect("a whole record");
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_that_was_cut_is_no_answer() {
+    fn a_record_that_was_cut_is_no_response() {
         let (head, ()) = Response::builder().header("a", "b").body(()).expect("one").into_parts();
         let mut record = freeze(&head, b"");
         record.pop();

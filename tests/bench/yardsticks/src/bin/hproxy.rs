@@ -5,7 +5,7 @@ use clap::Parser;
 use http::{Request, Response};
 use http_body_util::Either;
 use hyper::body::Incoming;
-use oncegate_yardsticks::{Answer, Body, ServerOptions, Upstream, serve};
+use oncegate_yardsticks::{Body, Respond, ServerOptions, Upstream, serve};
 
 #[derive(Parser)]
 #[command(about = "A reverse proxy and nothing else")]
@@ -16,8 +16,8 @@ struct Arguments {
 
 struct Proxy(Upstream);
 
-impl Answer for Proxy {
-    async fn answer(&self, request: Request<Incoming>) -> Response<Body> {
+impl Respond for Proxy {
+    async fn respond(&self, request: Request<Incoming>) -> Response<Body> {
         self.0.send(request.map(Either::Left)).await
     }
 }

@@ -22,7 +22,7 @@ pub(super) struct Balancer {
 struct Shared {
     target: watch::Sender<Option<SocketAddr>>,
     cuts: watch::Sender<usize>,
-    /// The text in an answer at which to cut, and the target after that.
+    /// The text in a response at which to cut, and the target after that.
     mark: Mutex<Option<(String, SocketAddr)>>,
 }
 
@@ -45,7 +45,7 @@ impl Balancer {
         self.shared.cut(next);
     }
 
-    /// As [`Balancer::cut`], when an answer has passed up to this text.
+    /// As [`Balancer::cut`], when a response has passed up to this text.
     pub(super) fn cut_at(&self, text: &str, next: SocketAddr) {
         *self.shared.mark() = Some((text.to_owned(), next));
     }
@@ -95,7 +95,7 @@ async fn forward(mut client: TcpStream, shared: Arc<Shared>) -> io::Result<()> {
     gateway.set_nodelay(true)?;
     let (mut from_client, mut to_client) = client.split();
     let (mut from_gateway, mut to_gateway) = gateway.split();
-    let answers = async {
+    let responses = async {
         let mut buffer = vec![0; 64 * 1024];
         while let length @ 1.. = from_gateway.read(&mut buffer).await? {
             let mark = shared.find_mark(&buffer[..length]);
@@ -110,7 +110,7 @@ async fn forward(mut client: TcpStream, shared: Arc<Shared>) -> io::Result<()> {
     tokio::select! {
         biased;
         _ = cuts.changed() => Ok(()),
-        ended = answers => ended,
+        ended = responses => ended,
         ended = tokio::io::copy(&mut from_client, &mut to_gateway) => ended.map(drop),
     }
 }

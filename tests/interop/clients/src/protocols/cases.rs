@@ -97,7 +97,7 @@ impl Trial<'_> {
         self.succeeds(&retry, REPLAYED).await
     }
 
-    /// Some libraries retry in the middle of an answer; for the others their user does.
+    /// Some libraries retry in the middle of a response; for the others their user does.
     async fn cut_message(&self) -> Checked {
         let balancer = Balancer::before(self.deployment.first().address()).await;
         balancer.cut_at(", piece 0", self.deployment.other().address());
@@ -141,7 +141,7 @@ impl Trial<'_> {
         self.succeeds(&retry, REPLAYED).await
     }
 
-    /// The first answer cancels the other attempts, perhaps the one that executes.
+    /// The first response cancels the other attempts, perhaps the one that executes.
     async fn hedged(&self, first: &str, other: &str) -> Checked {
         self.hold_at(Some(0));
         let arrived = self.deployment.arrived().await;
@@ -154,8 +154,8 @@ impl Trial<'_> {
 
     /// Calls that the gateway does not guard run each time.
     async fn passes(&self, first: &str, other: &str) -> Checked {
-        self.has_answer(&self.call(first).await, 1, &["unprotected"]).await?;
-        self.has_answer(&self.call(other).await, 2, &["unprotected"]).await
+        self.has_response(&self.call(first).await, 1, &["unprotected"]).await?;
+        self.has_response(&self.call(other).await, 2, &["unprotected"]).await
     }
 
     /// Makes another call, and waits until a gateway has it.

@@ -14,7 +14,7 @@
 //! | printed | |
 //! |---|---|
 //! | `name` | once, when it is ready: the library and its version |
-//! | `id`, `piece` | a piece of the answer, as soon as it arrives |
+//! | `id`, `piece` | a piece of the response, as soon as it arrives |
 //! | `id`, `outcome` | the call succeeded; its `Idempotency-Status`, if the library shows headers |
 //! | `id`, `code`, `message` | the call failed |
 

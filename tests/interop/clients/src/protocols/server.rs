@@ -1,4 +1,4 @@
-//! The program of a server. It asks for each piece of an answer, so executions are counted and held here.
+//! The program of a server. It asks for each piece of a response, so executions are counted and held here.
 //! Every line is a JSON object.
 //!
 //! | line | |
@@ -76,13 +76,13 @@ async fn listen(mut output: Output, input: ChildStdin, orders: Orders) {
             orders.entry(name.clone()).or_default().runs += usize::from(number == 0);
         });
         let text = piece(&name, orders.borrow()[&name].runs, number);
-        let answer = format!("{}\n", json!({ "id": line["id"], "text": text }));
+        let response = format!("{}\n", json!({ "id": line["id"], "text": text }));
         let (mut orders, input) = (orders.subscribe(), Arc::clone(&input));
         tokio::spawn(async move {
             let is_free = |order: &Order| order.held_at.is_none_or(|held| number < held);
             if orders.wait_for(|orders| is_free(&orders[&name])).await.is_ok() {
                 // If the server has ended, its client reports that.
-                let _ = input.lock().await.write_all(answer.as_bytes()).await;
+                let _ = input.lock().await.write_all(response.as_bytes()).await;
             }
         });
     }

@@ -10,9 +10,9 @@ pub(crate) enum Case {
     ReusedKey,
     /// The same request twice at a time.
     Together,
-    /// The connection breaks before the first piece of the answer.
+    /// The connection breaks before the first piece of the response.
     CutBefore,
-    /// The connection breaks in the middle of the answer.
+    /// The connection breaks in the middle of the response.
     CutDuring,
     /// The executing gateway is killed.
     Killed,
@@ -94,7 +94,7 @@ pub(crate) struct Library {
     pub(super) command: &'static [&'static str],
     /// The variants or revisions of the protocol. Every case is run in each.
     pub(super) modes: &'static [&'static str],
-    /// Whether it retries by itself, as long as no answer has begun.
+    /// Whether it retries by itself, as long as no response has begun.
     pub(super) retries: bool,
     /// Whether its program can report `Idempotency-Status`.
     pub(super) shows_outcome: bool,

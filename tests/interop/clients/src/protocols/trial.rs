@@ -145,12 +145,17 @@ impl<'a> Trial<'a> {
         Ok(())
     }
 
-    /// Checks for the whole answer of the first execution, with one of these `Idempotency-Status`.
+    /// Checks for the whole response of the first execution, with one of these `Idempotency-Status`.
     pub(super) async fn succeeds(&self, attempt: &Attempt, outcomes: &[&str]) -> Checked {
-        self.has_answer(attempt, 1, outcomes).await
+        self.has_response(attempt, 1, outcomes).await
     }
 
-    pub(super) async fn has_answer(&self, of: &Attempt, run: usize, outcomes: &[&str]) -> Checked {
+    pub(super) async fn has_response(
+        &self,
+        of: &Attempt,
+        run: usize,
+        outcomes: &[&str],
+    ) -> Checked {
         let seen = of.end().await;
         let is_right =
             |outcome: &str| !self.caller.library.shows_outcome || outcomes.contains(&outcome);
@@ -159,7 +164,7 @@ impl<'a> Trial<'a> {
         check(holds && seen.pieces == self.pieces(run), &expected, &seen)
     }
 
-    /// Checks that the library reports an error, and does not take a part of the answer for the whole.
+    /// Checks that the library reports an error, and does not take a part of the response for the whole.
     pub(super) async fn fails(&self, attempt: &Attempt) -> Checked {
         let seen = attempt.end().await;
         let holds = matches!(seen.end, Some(End::Error { .. }));

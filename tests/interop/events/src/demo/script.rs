@@ -17,7 +17,7 @@ enum Fault {
     /// The relay dies when Kafka has the event and the outbox does not know it yet.
     RelayDies,
     /// The card is charged, and the response is lost.
-    AnswerLost,
+    ResponseLost,
 }
 
 /// The orders, in cents.
@@ -27,7 +27,7 @@ const ORDERS: [(i64, Fault); 7] = [
     (3000, Fault::SentTwice),
     (820, Fault::Nothing),
     (9900, Fault::RelayDies),
-    (1790, Fault::AnswerLost),
+    (1790, Fault::ResponseLost),
     (500, Fault::Nothing),
 ];
 
@@ -47,7 +47,7 @@ pub(super) async fn tell(stage: &mut Environment) {
             Fault::Nothing => drop(carry(stage, cents).await),
             Fault::SentTwice => send_twice(stage, cents).await,
             Fault::RelayDies => lose_relay(stage, cents).await,
-            Fault::AnswerLost => lose_answer(stage, cents).await,
+            Fault::ResponseLost => lose_response(stage, cents).await,
         }
     }
     let (charges, answered) = (stage.payments.charges().len(), stage.answered().await);
@@ -76,7 +76,7 @@ async fn send_twice(stage: &Environment, cents: i64) {
     orders::send_again(&stage.database, &order).await;
     stage.topic.until(&order, 2).await;
     line::note("its event is sent a second time");
-    tell_answer(stage, answered).await;
+    tell_response(stage, answered).await;
 }
 
 async fn lose_relay(stage: &mut Environment, cents: i64) {
@@ -89,19 +89,19 @@ async fn lose_relay(stage: &mut Environment, cents: i64) {
     stage.start_relay().await;
     stage.topic.until(&order, 2).await;
     line::note("a new relay sends it again");
-    tell_answer(stage, answered).await;
+    tell_response(stage, answered).await;
 }
 
-async fn lose_answer(stage: &Environment, cents: i64) {
+async fn lose_response(stage: &Environment, cents: i64) {
     let answered = stage.answered().await;
-    stage.payments.lose_next_answer();
+    stage.payments.lose_next_response();
     carry(stage, cents).await;
     line::note("the answer to the charge is lost: the consumer sends it again");
     stage.until_answered(answered).await;
     line::note("→ the gateway asks the payments service, which knows it: nothing is charged");
 }
 
-async fn tell_answer(stage: &Environment, answered: u64) {
+async fn tell_response(stage: &Environment, answered: u64) {
     stage.until_answered(answered).await;
     line::note("→ the gateway has the answer on record: nothing is charged");
 }

@@ -159,7 +159,7 @@ async fn the_limit_for_a_failing_record_is_its_age() {
 /// The service answers later than a member may be silent. The consumer reads on, so it stays in its group.
 #[tokio::test]
 #[ignore = "needs Kafka: make events-test"]
-async fn an_answer_that_takes_long_costs_no_membership() {
+async fn a_response_that_takes_long_costs_no_membership() {
     let world = World::start().await;
     let gate = Gate::new();
     world.shop.payments.next(Reply::status(201).held_by(&gate));

@@ -27,7 +27,7 @@ async fn an_event_becomes_one_charge_under_its_own_key() {
 /// 401: the settings are wrong, so nothing is dropped and the relay says why.
 #[tokio::test]
 #[ignore = "needs PostgreSQL: make events-test"]
-async fn an_answer_that_nobody_would_pass_stops_the_relay_and_drops_nothing() {
+async fn a_response_that_nobody_would_pass_stops_the_relay_and_drops_nothing() {
     let world = World::with(|shop| {
         let route = oncegate_test_support::Route::guarded("charge", shop::CHARGES)
             .scope_header("X-Api-Key");
@@ -272,7 +272,7 @@ async fn a_poisoned_row_is_parked_and_can_be_returned() {
     let returned =
         EventsProcess::run(&world.configuration(""), &["parked", "orders", "--return", &poisoned]);
     assert_eq!((returned.code, returned.text.as_str()), (Some(0), "1 rows are due again\n"));
-    // The gateway remembers its answer: still no charge.
+    // The gateway remembers its response: still no charge.
     until("the row to be parked again", async || {
         let attempts = world.column(&poisoned, "attempts").await;
         (status(&world.outbox, &poisoned).await == "PARKED" && attempts.as_deref() == Some("1"))

@@ -31,7 +31,7 @@ async fn a_route_that_forgets_before_its_topic_is_named() {
     // Without the policy it says what the route needs.
     let told = EventsProcess::run(&world.configuration(""), &["check"]);
     assert!(told.text.contains("`retention` must be as long"), "{}", told.text);
-    // The running program learns it from the first answer.
+    // The running program learns it from the first response.
     world.event("a", "1", "{}");
     let consumer = world.consumer("").await;
     let gateway = format!("{warning} the gateway remembers events for 1d.");

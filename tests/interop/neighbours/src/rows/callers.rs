@@ -94,7 +94,8 @@ async fn signed_anew() -> Score {
         oauth(1).send().await,
         oauth(2).send().await,
     ];
-    let told: Vec<_> = attempts.iter().map(|answer| (answer.status, answer.outcome())).collect();
+    let told: Vec<_> =
+        attempts.iter().map(|response| (response.status, response.outcome())).collect();
     Score::of("the payment signed for AWS", 1, service.runs_of("aws"))
         .and("the payment signed by OAuth 1", 1, service.runs_of("oauth"))
         .sees(attempts.iter().all(succeeded), format!("the clients saw {told:?}"))
@@ -127,11 +128,11 @@ async fn final_slash() -> Score {
     let server = UVICORN.start().await.expect("uvicorn starts");
     let guard = Guard::start(everything(&server.url())).await;
     let order = guard.post("/orders", "order").with(&["--location"]);
-    let answers = [order.insist(1).await, order.insist(1).await];
+    let responses = [order.insist(1).await, order.insist(1).await];
     let ran = String::from_utf8_lossy(&server.file("runs")).lines().count();
     Score::of("the order", 1, ran)
-        .sees(answers[0].succeeded(), &answers[0])
-        .sees(answers[1].succeeded(), &answers[1])
+        .sees(responses[0].succeeded(), &responses[0])
+        .sees(responses[1].succeeded(), &responses[1])
 }
 
 /// nginx sends everybody to https, as ASP.NET does. What follows comes through a proxy with TLS.
@@ -225,10 +226,10 @@ async fn persisted_read() -> Score {
         let before = service.runs();
         let url = format!("{}{GRAPHQL}", guard.gateway.url());
         let read = Curl::to(&url, &[]).header("X-Api-Key: customer").json(body);
-        let answers = [read.send().await, read.send().await];
+        let responses = [read.send().await, read.send().await];
         score = score
             .and(name, 2, service.runs() - before)
-            .sees(answers[0].text() != answers[1].text(), format!("{name} got an old answer"));
+            .sees(responses[0].text() != responses[1].text(), format!("{name} got an old answer"));
     }
     score
 }
@@ -246,8 +247,8 @@ async fn ignored_member() -> Score {
         let body = format!("{{\"cart\":7,\"createdAt\":{time:?}}}");
         Curl::to(&format!("{}/orders", guard.gateway.url()), &[]).json(&body)
     };
-    let answers = [order("12:00:00").insist(1).await, order("12:00:05").insist(1).await];
-    Score::of("the order", 1, service.runs()).sees(answers[1].succeeded(), &answers[1])
+    let responses = [order("12:00:00").insist(1).await, order("12:00:05").insist(1).await];
+    Score::of("the order", 1, service.runs()).sees(responses[1].succeeded(), &responses[1])
 }
 
 async fn unusual_headers() -> Score {
@@ -258,12 +259,12 @@ async fn unusual_headers() -> Score {
         [("hundred", many.as_str()), ("blank", "X-A : b\r\n"), ("folded", "X-A: b\r\n c\r\n")];
     let mut score = Score::default();
     for (key, lines) in kinds {
-        let answer = format!("HTTP/1.1 201 Created\r\n{lines}Content-Length: 2\r\n\r\n{{}}");
-        service.next(Reply::raw(answer));
-        let answers = guard.payment(key).insist(2).await;
+        let response = format!("HTTP/1.1 201 Created\r\n{lines}Content-Length: 2\r\n\r\n{{}}");
+        service.next(Reply::raw(response));
+        let responses = guard.payment(key).insist(2).await;
         score = score
             .and(key, 1, service.runs_of(key))
-            .sees(answers.succeeded(), format!("{key}: {answers}"));
+            .sees(responses.succeeded(), format!("{key}: {responses}"));
     }
     score
 }
@@ -275,7 +276,7 @@ async fn compressed_anew() -> Score {
     let guard = Guard::start(base_with(&service.url(), "", &json)).await;
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let file = directory.path().join("payment.json");
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     let mut bodies = Vec::new();
     for time in ["2026-01-01", "2026-01-02"] {
         fs::write(&file, "{\"amount\":1250}").expect("it can be written");
@@ -291,9 +292,9 @@ async fn compressed_anew() -> Score {
             .header("Content-Encoding: gzip")
             .header("X-Api-Key: customer")
             .header("Idempotency-Key: compressed");
-        answers.push(payment.insist(1).await);
+        responses.push(payment.insist(1).await);
     }
     assert!(bodies[0] != bodies[1], "gzip wrote the same twice");
     Score::of("the payment", 1, service.runs())
-        .sees(answers.iter().all(|answers| answers.succeeded()), &answers[1])
+        .sees(responses.iter().all(|responses| responses.succeeded()), &responses[1])
 }

@@ -43,8 +43,8 @@ async fn closes(program: &Program, upstream: &str) -> Score {
     let careless = tokio::spawn(careless(server.address()));
     let clients = join_all((0..IDLE).map(|_| guard.gateway.connect())).await;
     let warm = |(number, mut client): (usize, Connection)| async move {
-        let answer = client.exchange(&payment(&format!("warm-{number}"))).await;
-        (client, succeeded(&answer))
+        let response = client.exchange(&payment(&format!("warm-{number}"))).await;
+        (client, succeeded(&response))
     };
     let warmed = join_all(clients.into_iter().enumerate().map(warm)).await;
     let (clients, succeeded): (Vec<_>, Vec<_>) = warmed.into_iter().unzip();
@@ -91,11 +91,11 @@ fn payment(key: &str) -> Request {
 async fn insist(mut client: Connection, key: String) -> Result<(), String> {
     let mut told = Vec::new();
     for _ in 0..3 {
-        let answer = client.exchange(&payment(&key)).await;
-        if succeeded(&answer) {
+        let response = client.exchange(&payment(&key)).await;
+        if succeeded(&response) {
             return Ok(());
         }
-        told.push(format!("{} {}", answer.status, answer.outcome().unwrap_or("-")));
+        told.push(format!("{} {}", response.status, response.outcome().unwrap_or("-")));
     }
     Err(told.join(", "))
 }
@@ -114,7 +114,7 @@ async fn careless(server: SocketAddr) -> usize {
         let closed = far.until_closed(nth).await - 1;
         // The expected result is a closed connection.
         let _ = connections[closed].send(&payment("careless")).await;
-        let _ = connections[closed].answer("POST").await;
+        let _ = connections[closed].response("POST").await;
     }
     far.crossed()
 }

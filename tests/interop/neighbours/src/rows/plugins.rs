@@ -6,7 +6,7 @@ use oncegate_test_support::score::Score;
 use oncegate_test_support::wait::until;
 use oncegate_test_support::{Policy, Route, Upstream, guests};
 
-use crate::curl::{Answers, Curl, succeeded};
+use crate::curl::{Curl, Responses, succeeded};
 use crate::guard::{Guard, PAYMENTS};
 use crate::programs::{CURL, TYPESCRIPT};
 use crate::row::{Case, Row};
@@ -90,14 +90,14 @@ async fn strange_keys() -> Score {
     guard.gateway.reload(own.policy("own", "X-Customer")).await;
     let new = guard.gateway.generation().await;
     let long = "k".repeat(300);
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for key in ["", "schlüssel", &long].into_iter().cycle().take(FAILURES) {
-        answers.push(payment(&guard, 1, key).send().await);
+        responses.push(payment(&guard, 1, key).send().await);
     }
     let paid = payment(&guard, 1, "payment").insist(2).await;
-    let refused = answers.iter().all(|answer| answer.status == 400);
+    let refused = responses.iter().all(|response| response.status == 400);
     Score::of("the payment", 1, own.service.runs())
-        .sees(refused, Answers(answers))
+        .sees(refused, Responses(responses))
         .sees(paid.succeeded(), &paid)
         .sees(guard.gateway.generation().await == new, "the new policies were taken back")
 }
@@ -163,9 +163,9 @@ async fn large_numbers(template: &Program) -> Score {
         let url = format!("{}/orders", guard.gateway.url());
         Curl::to(&url, &[]).json(&format!("{{\"cart\":{cart}}}"))
     };
-    let answers = [
+    let responses = [
         order(9_007_199_254_740_992).insist(1).await,
         order(9_007_199_254_740_993).insist(1).await,
     ];
-    Score::of("the two orders", 2, service.runs()).sees(answers[1].succeeded(), &answers[1])
+    Score::of("the two orders", 2, service.runs()).sees(responses[1].succeeded(), &responses[1])
 }

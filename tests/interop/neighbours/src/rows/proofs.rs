@@ -6,7 +6,7 @@ use oncegate_test_support::score::Score;
 use oncegate_test_support::upstream::End;
 use oncegate_test_support::{Reply, Request, Upstream};
 
-use crate::curl::{Answers, Curl, succeeded};
+use crate::curl::{Curl, Responses, succeeded};
 use crate::guard::{Guard, PAYMENTS, base, base_with};
 use crate::programs::{ENVOY_RETRYING, GO_SERVICE, GVISOR, HAPROXY_HTTP2};
 use crate::row::{Case, Row};
@@ -75,10 +75,10 @@ async fn refused(proxy: &Program) -> Score {
     let first = client.exchange(&payment("first")).await;
     service.next(Reply::nothing(End::Close));
     let lost = client.exchange(&payment("lost")).await;
-    let answers = Answers(vec![lost, client.exchange(&payment("lost")).await]);
+    let responses = Responses(vec![lost, client.exchange(&payment("lost")).await]);
     let score = Score::of("the payment whose answer was lost", 1, service.runs_of("lost"))
         .sees(succeeded(&first), "the first payment failed")
-        .sees(answers.are_unknown(), &answers);
+        .sees(responses.are_unknown(), &responses);
     if score.passed() {
         // Shows that the proxy did refuse the stream, and did not fail in another way.
         guard.gateway.until_logged("trust_refused_stream").await;
@@ -91,10 +91,10 @@ async fn timed_out(service: &Program, page: &str, require_evidence: bool) -> Sco
     let service = service.start_with(&[("page", page)]).await.expect("the service starts");
     let settle = format!("{{ require_evidence = {require_evidence} }}");
     let guard = Guard::start(base_with(&service.url(), "", &[("settle", &settle)])).await;
-    let answers = guard.payment("slow").header("X-Then: outlast").insist(3).await;
+    let responses = guard.payment("slow").header("X-Then: outlast").insist(3).await;
     let count = Curl::to(&format!("{}/runs", service.url()), &[]).send().await.text();
     Score::of("the payment", 1, count.parse().expect("a count"))
-        .sees(answers.0[0].status == 503 && answers.are_unknown(), &answers)
+        .sees(responses.0[0].status == 503 && responses.are_unknown(), &responses)
 }
 
 async fn retried(proxy: &Program) -> Score {
@@ -102,9 +102,9 @@ async fn retried(proxy: &Program) -> Score {
     let proxy = before(&service, proxy).await;
     let guard = Guard::start(base(&proxy.url())).await;
     service.next(Reply::nothing(End::Close));
-    let answers = guard.payment("lost").insist(3).await;
-    let said = answers.0[0].text();
+    let responses = guard.payment("lost").insist(3).await;
+    let said = responses.0[0].text();
     Score::of("the payment", 1, service.runs_of("lost"))
         .sees(said == "no healthy upstream", format!("the proxy said {said:?}"))
-        .sees(answers.are_unknown(), &answers)
+        .sees(responses.are_unknown(), &responses)
 }

@@ -60,7 +60,7 @@ fn any(proxy: &Program) -> &'static str {
     if proxy.name == NGINX_PROXY.name { "~." } else { "*" }
 }
 
-/// One payment whose answer is lost, and one that the service itself refuses for now.
+/// One payment whose response is lost, and one that the service itself refuses for now.
 async fn broke_off(proxy: &Program, shipped: bool) -> Score {
     let service = Upstream::start().await;
     let proxy = before(&service, proxy, any(proxy)).await;
@@ -93,9 +93,9 @@ async fn probed_by_name(proxy: &Program) -> Score {
     let changes = [("[upstream.transfers]", host.as_str())];
     let guard = Guard::example("policies/examples/transfers.toml", &proxy.url(), &changes).await;
     let transfer = guard.post("/v1/transfers", "transfer").header("X-Account: 17").header(HOST);
-    let answers = transfer.insist(3).await;
+    let responses = transfer.insist(3).await;
     let transfers = service.executions().iter().filter(|run| run.method == "POST").count();
-    Score::of("the transfer", 1, transfers).sees(answers.succeeded(), &answers)
+    Score::of("the transfer", 1, transfers).sees(responses.succeeded(), &responses)
 }
 
 /// Where the key comes from that the service does not need.
@@ -144,7 +144,7 @@ async fn sent_again(proxy: &Program, key: Key) -> Score {
         .sees(lost.are_unknown(), &lost)
 }
 
-/// The proxy's answer alone says that nothing was sent.
+/// The proxy's response alone says that nothing was sent.
 async fn comes_back(proxy: &Program) -> Score {
     let mut service = Upstream::shut();
     let proxy = before(&service, proxy, any(proxy)).await;
@@ -152,10 +152,10 @@ async fn comes_back(proxy: &Program) -> Score {
     let payment = guard.payment("early");
     let first = payment.send().await;
     service.open();
-    let answers = payment.insist(5).await;
+    let responses = payment.insist(5).await;
     Score::of("the payment", 1, service.runs())
         .sees(!succeeded(&first), "a payment succeeded without the service")
-        .sees(answers.succeeded(), format!("{answers}, after a first {}", first.status))
+        .sees(responses.succeeded(), format!("{responses}, after a first {}", first.status))
 }
 
 /// nginx and Apache use one status for "not reached" and "connection lost", so the gateway probes

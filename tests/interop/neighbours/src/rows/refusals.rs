@@ -6,7 +6,7 @@ use oncegate_test_support::Upstream;
 use oncegate_test_support::program::Program;
 use oncegate_test_support::score::Score;
 
-use crate::curl::{Answers, Curl};
+use crate::curl::{Curl, Responses};
 use crate::guard::{Guard, PAYMENTS, base_with};
 use crate::programs::{GUNICORN, HAPROXY, JETTY};
 use crate::row::{Case, Row};
@@ -34,14 +34,14 @@ async fn refuses(program: &Program) -> Score {
     let body = tempfile::NamedTempFile::new().expect("a file can be made");
     fs::write(body.path(), vec![b'x'; 5_000_000]).expect("it can be written");
     let upload = format!("@{}", body.path().display());
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for number in 0..UPLOADS {
         let url = format!("{}/refused", guard.gateway.url());
         let request = Curl::to(&url, &["--data-binary", &upload, "--header", "Expect:"])
             .header("X-Api-Key: customer")
             .header(&format!("Idempotency-Key: upload-{number}"));
-        answers.push(request.send().await);
+        responses.push(request.send().await);
     }
-    let refused = answers.iter().all(|answer| answer.status == 403);
-    Score::of("the upload", 0, service.runs()).sees(refused, Answers(answers))
+    let refused = responses.iter().all(|response| response.status == 403);
+    Score::of("the upload", 0, service.runs()).sees(refused, Responses(responses))
 }

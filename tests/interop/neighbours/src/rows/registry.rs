@@ -14,7 +14,7 @@ use oncegate_test_support::program::Program;
 use oncegate_test_support::score::Score;
 use oncegate_test_support::wait::{until, within};
 use oncegate_test_support::{
-    Answer, Connection, Gateway, Policy, Request, Route, Store, StoreKind, Upstream, guests,
+    Connection, Gateway, Policy, Request, Response, Route, Store, StoreKind, Upstream, guests,
 };
 use serde_json::json;
 
@@ -152,11 +152,11 @@ async fn through_a_registry() -> Score {
     let gateway = start(policy(&replaced, overlap)).await;
     traffic.goes_on().await;
 
-    let answers = traffic.ends().await;
-    for (number, answer) in answers.iter().enumerate() {
-        gateway.send(order(number)).await.is_replay_of(answer);
+    let responses = traffic.ends().await;
+    for (number, response) in responses.iter().enumerate() {
+        gateway.send(order(number)).await.is_replay_of(response);
     }
-    Score::of("the orders", answers.len(), service.runs())
+    Score::of("the orders", responses.len(), service.runs())
         .sees(is_pulled, "oras pulled other bytes")
         .sees(has_drained, "the gateway did not drain")
         .sees(
@@ -205,7 +205,7 @@ fn order(number: usize) -> Request {
 struct Traffic {
     orders: Arc<AtomicUsize>,
     enough: Arc<AtomicBool>,
-    client: tokio::task::JoinHandle<Vec<Answer>>,
+    client: tokio::task::JoinHandle<Vec<Response>>,
 }
 
 impl Traffic {
@@ -213,18 +213,18 @@ impl Traffic {
         let (orders, enough) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicBool::new(false)));
         let (count, stop) = (Arc::clone(&orders), Arc::clone(&enough));
         let client = tokio::spawn(async move {
-            let mut answers: Vec<Answer> = Vec::new();
+            let mut responses: Vec<Response> = Vec::new();
             while !stop.load(Ordering::Relaxed) {
-                let number = answers.len();
-                let answer = Connection::to(gateway).await.exchange(&order(number)).await;
-                answer.is_fresh(201);
-                answers.push(answer);
+                let number = responses.len();
+                let response = Connection::to(gateway).await.exchange(&order(number)).await;
+                response.is_fresh(201);
+                responses.push(response);
                 let retry = Connection::to(gateway).await.exchange(&order(number / 2)).await;
-                retry.is_replay_of(&answers[number / 2]);
-                count.store(answers.len(), Ordering::Relaxed);
+                retry.is_replay_of(&responses[number / 2]);
+                count.store(responses.len(), Ordering::Relaxed);
                 tokio::time::sleep(PAUSE).await;
             }
-            answers
+            responses
         });
         Self { orders, enough, client }
     }
@@ -239,8 +239,8 @@ impl Traffic {
         .await;
     }
 
-    /// The first answer to each order.
-    async fn ends(self) -> Vec<Answer> {
+    /// The first response to each order.
+    async fn ends(self) -> Vec<Response> {
         self.enough.store(true, Ordering::Relaxed);
         self.client.await.expect("no request fails")
     }

@@ -60,12 +60,12 @@ async fn fails_once() -> Score {
         let before = service.runs();
         service.next(reply);
         let event = message(&guard, "webhook", &format!("msg_{before}"));
-        let answers = event.insist(3).await;
+        let responses = event.insist(3).await;
         let replayed = event.send().await;
         let name = format!("the event that met {failure}");
         score = score
             .and(&name, 2, service.runs() - before)
-            .sees(answers.succeeded() && succeeded(&replayed), format!("{name}: {answers}"));
+            .sees(responses.succeeded() && succeeded(&replayed), format!("{name}: {responses}"));
     }
     score
 }
@@ -86,7 +86,7 @@ async fn two_hooks() -> Score {
     .await;
     Score::of("the event for two hooks", 2, both)
         .and("the delivery that somebody asked for", 1, service.runs() - both)
-        .sees(first.iter().all(|answers| answers.succeeded()), &first[1])
+        .sees(first.iter().all(|responses| responses.succeeded()), &first[1])
 }
 
 /// The example keeps records for a week; here that is a second.
@@ -100,8 +100,8 @@ async fn comes_late() -> Score {
     let event = message(&guard, "webhook", "msg_late");
     let first = event.send().await;
     let late = until("the record to expire", async || {
-        let answer = event.send().await;
-        (answer.outcome() != Some("replayed")).then_some(answer)
+        let response = event.send().await;
+        (response.outcome() != Some("replayed")).then_some(response)
     })
     .await;
     Score::of("the event", 2, service.runs()).sees(
@@ -114,9 +114,9 @@ async fn another_name() -> Score {
     let service = Upstream::start().await;
     let guard = Guard::example(EXAMPLE, &service.url(), &[]).await;
     let event = message(&guard, "svix", "msg_svix");
-    let answers = [event.insist(1).await, event.insist(1).await];
+    let responses = [event.insist(1).await, event.insist(1).await];
     let nameless = delivery(&guard, "/webhooks/billing", &[]).send().await;
     Score::of("the event", 1, service.runs())
-        .sees(answers.iter().all(|answers| answers.succeeded()), &answers[0])
+        .sees(responses.iter().all(|responses| responses.succeeded()), &responses[0])
         .sees(nameless.status == 401, format!("without an id: {}", nameless.text()))
 }

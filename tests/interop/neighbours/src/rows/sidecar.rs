@@ -6,7 +6,7 @@ use std::time::Duration;
 use oncegate_test_support::program::Program;
 use oncegate_test_support::score::Score;
 use oncegate_test_support::upstream::End;
-use oncegate_test_support::{Answer, Gate, Reply, Upstream};
+use oncegate_test_support::{Gate, Reply, Response, Upstream};
 
 use crate::curl::Curl;
 use crate::guard::{Guard, PAYMENTS, base_with};
@@ -29,29 +29,29 @@ async fn sidecar(api: &Upstream) -> Guard {
 }
 
 /// Pays once through a new proxy, which gives each attempt at `pod` the time `patience`.
-async fn pay(proxy: &Program, patience: &str, pod: SocketAddr, key: &str) -> Answer {
+async fn pay(proxy: &Program, patience: &str, pod: SocketAddr, key: &str) -> Response {
     let texts = [("service", &*pod.port().to_string()), ("patience", patience)];
     let proxy = proxy.start_with(&texts).await.expect("the proxy starts");
     let payment = Curl::to(&format!("{}{PAYMENTS}", proxy.url()), &[]).json("{\"amount\":1250}");
     payment.header(&format!("Idempotency-Key: {key}")).header("X-Api-Key: customer").send().await
 }
 
-fn score(api: &Upstream, answer: &Answer, outcome: &str) -> Score {
-    let (direct, attempts) = (api.runs_of("direct"), answer.header("X-Envoy-Attempt-Count"));
+fn score(api: &Upstream, response: &Response, outcome: &str) -> Score {
+    let (direct, attempts) = (api.runs_of("direct"), response.header("X-Envoy-Attempt-Count"));
     Score::of("the payment", 1, api.runs_of("guarded"))
         .sees(direct > 1, format!("without the gateway it ran {direct} times"))
         .sees(attempts.is_some_and(|count| count != "1"), "the proxy did not retry")
-        .sees(answer.outcome() == Some(outcome), format!("the client saw {answer:?}"))
+        .sees(response.outcome() == Some(outcome), format!("the client saw {response:?}"))
 }
 
-/// The API executes, and closes the connection without an answer.
+/// The API executes, and closes the connection without a response.
 async fn cut(proxy: &Program) -> Score {
     let api = Upstream::start().await;
     api.always(|_| Reply::nothing(End::Close));
     pay(proxy, "30s", api.address(), "direct").await;
     let sidecar = sidecar(&api).await;
-    let answer = pay(proxy, "30s", sidecar.gateway.address(), "guarded").await;
-    score(&api, &answer, "unknown")
+    let response = pay(proxy, "30s", sidecar.gateway.address(), "guarded").await;
+    score(&api, &response, "unknown")
 }
 
 /// The API answers only after the proxy has given up its first attempt.
@@ -61,13 +61,13 @@ async fn late(proxy: &Program) -> Score {
     pay(proxy, "2s", api.address(), "direct").await;
     api.next(Reply::counted(1).held_by(&gate));
     let (sidecar, before) = (sidecar(&api).await, api.runs());
-    let answer_late = async {
+    let respond_late = async {
         api.until_runs(before + 1).await;
         // The proxy's timeout is the subject. Its retries cover four more seconds.
         tokio::time::sleep(Duration::from_millis(2500)).await;
         gate.open();
     };
     let paying = pay(proxy, "2s", sidecar.gateway.address(), "guarded");
-    let (answer, ()) = tokio::join!(paying, answer_late);
-    score(&api, &answer, "replayed")
+    let (response, ()) = tokio::join!(paying, respond_late);
+    score(&api, &response, "replayed")
 }

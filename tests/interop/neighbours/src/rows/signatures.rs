@@ -83,12 +83,12 @@ async fn agrees_with(library: &Program, style: &str) -> Score {
         let headers = delivery["headers"].as_object().expect("headers").iter();
         let request = Request::post("/hooks").json(&text(&delivery["body"]));
         let request = headers.fold(request, |sent, (name, value)| sent.header(name, text(value)));
-        let answer = guard.gateway.send(request).await;
+        let response = guard.gateway.send(request).await;
         let is_valid = delivery["valid"] == true;
         events.extend(is_valid.then(|| text(&delivery["id"])));
         let expected = if is_valid { 201 } else { 401 };
-        let seen = format!("{} got {}, not {expected}", delivery["name"], answer.status);
-        score = score.sees(answer.status == expected, seen);
+        let seen = format!("{} got {}, not {expected}", delivery["name"], response.status);
+        score = score.sees(response.status == expected, seen);
     }
     // The old delivery is a fourth event where the sender signs no timestamp.
     score.sees(events.len() >= 3, format!("the library accepts only {events:?}")).and(

@@ -224,8 +224,8 @@ async fn killed(program: &Program) -> Score {
     score
 }
 
-/// How many large answers are more than the disk has room for.
-const LARGE_ANSWERS: usize = 1000;
+/// How many large responses are more than the disk has room for.
+const LARGE_RESPONSES: usize = 1000;
 
 /// Clients go on sending.
 const WHILE_FULL: usize = 50;
@@ -245,9 +245,9 @@ async fn full_disk(program: &Program) -> Score {
             .json("{}")
     };
     let mut stored = 0;
-    while stored < LARGE_ANSWERS {
-        let answer = payment(&format!("large-{stored}")).send().await;
-        if !succeeded(&answer) || answer.outcome() != Some("fresh") {
+    while stored < LARGE_RESPONSES {
+        let response = payment(&format!("large-{stored}")).send().await;
+        if !succeeded(&response) || response.outcome() != Some("fresh") {
             break;
         }
         stored += 1;
@@ -260,13 +260,13 @@ async fn full_disk(program: &Program) -> Score {
         format!("/proc/{}/root{}/disk/ballast", gateway.id(), gateway.directory().display());
     fs::remove_file(ballast).expect("there is something to remove");
     let last = until("payments to be possible again", async || {
-        let answer = payment("after").send().await;
-        succeeded(&answer).then_some(answer)
+        let response = payment("after").send().await;
+        succeeded(&response).then_some(response)
     })
     .await;
     let kept = payment("large-0").insist(3).await;
     Score::of("the first payment", 1, service.runs_of("large-0"))
         .and("the payment after that", 1, service.runs_of("after"))
-        .sees(stored < LARGE_ANSWERS, "the disk did not become full")
+        .sees(stored < LARGE_RESPONSES, "the disk did not become full")
         .sees(succeeded(&last) && kept.succeeded(), &kept)
 }

@@ -42,10 +42,11 @@ async fn more(builder: &PluginBuilder, outcome: &LanguageResult) -> Result<Vec<S
     if let Some(trouble) = &outcome.trouble {
         bail!("{trouble:#}");
     }
-    let answers = builder.knows_answers(outcome.language).context("the template for answers")?;
+    let responses =
+        builder.knows_responses(outcome.language).context("the template for answers")?;
     let chain = builder.serves_the_chain(outcome.language).await.context("the chain")?;
     let refund = builder.serves_a_refund(outcome.language).await;
     let twins = builder.tells_twins_apart(outcome.language).await.context("near twins")?;
     let real_work = builder.does_real_work(outcome.language).await.context("real work")?;
-    Ok(answers.into_iter().chain(chain).chain(refund).chain([twins, real_work]).collect())
+    Ok(responses.into_iter().chain(chain).chain(refund).chain([twins, real_work]).collect())
 }

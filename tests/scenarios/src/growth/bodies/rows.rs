@@ -38,14 +38,14 @@ pub enum Way {
     /// The same, compressed.
     Gzip,
     /// As the upstream's refusal, which the gateway searches for a result.
-    Answer,
+    Response,
     /// The same, compressed.
-    GzipAnswer,
+    GzipResponse,
 }
 
 impl Way {
-    pub(super) fn is_answer(self) -> bool {
-        matches!(self, Self::Answer | Self::GzipAnswer)
+    pub(super) fn is_response(self) -> bool {
+        matches!(self, Self::Response | Self::GzipResponse)
     }
 }
 
@@ -78,9 +78,13 @@ pub const ROWS: &[Row] = &[
     Row { frame: PUSH, has_caller: false, ..row("E126", "pubsub", "/pubsub", WORST) },
     Row { frame: EVENT, has_caller: false, ..row("E127", "eventbridge", "/eventbridge", WORST) },
     Row { frame: EVENT, has_caller: false, ..row("E128", "webhook-by-id", "/webhooks", WORST) },
-    Row { way: Way::Answer, ..row("E129", "openai", "/v1/chat/completions", &[OBJECTS]) },
-    Row { frame: TOOL_CALL, way: Way::Answer, ..row("E130", "mcp", "/mcp", &[ONE_NAME, NUMBERS]) },
-    Row { frame: TOOL_CALL, way: Way::GzipAnswer, ..row("E131", "mcp", "/mcp", &[ONE_NAME]) },
+    Row { way: Way::Response, ..row("E129", "openai", "/v1/chat/completions", &[OBJECTS]) },
+    Row {
+        frame: TOOL_CALL,
+        way: Way::Response,
+        ..row("E130", "mcp", "/mcp", &[ONE_NAME, NUMBERS])
+    },
+    Row { frame: TOOL_CALL, way: Way::GzipResponse, ..row("E131", "mcp", "/mcp", &[ONE_NAME]) },
     Row { has_caller: false, ..row("E132", "webhook-by-id", "/webhooks", &[WIDE_OBJECT]) },
 ];
 
@@ -89,7 +93,7 @@ impl Row {
         self.recipe == "grpc"
     }
 
-    /// The body of a request that brings the gateway almost this much content. For an answer, it names that size.
+    /// The body of a request that brings the gateway almost this much content. For a response, it names that size.
     pub(super) fn body(&self, shape: &Shape, bytes: usize) -> Result<Bytes> {
         let (before, after) = self.frame.split_once('*').unwrap_or_default();
         let value = shape.body(bytes - self.frame.len() - PREFIX_BYTES);
@@ -97,7 +101,7 @@ impl Row {
         let sent = match self.way {
             Way::Plain => content,
             Way::Gzip => gzip(&content)?,
-            Way::Answer | Way::GzipAnswer => format!("{before}{bytes}{after}").into_bytes(),
+            Way::Response | Way::GzipResponse => format!("{before}{bytes}{after}").into_bytes(),
         };
         if !self.is_grpc() {
             return Ok(sent.into());

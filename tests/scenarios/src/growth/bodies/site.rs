@@ -23,7 +23,7 @@ pub(super) const SMALL_BYTES: usize = 2_000;
 /// Under that limit, `overload.body_memory` admits no larger body, whatever the route allows.
 const BODY_MIB_MAX: usize = 58;
 /// A debug build may parse twenty bodies before this one.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(900);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(900);
 
 const SETTINGS: [(&str, &str); 8] = [
     ("ONCEGATE_LISTENER__ADDRESS", "127.0.0.1:0"),
@@ -40,7 +40,7 @@ const SETTINGS: [(&str, &str); 8] = [
 
 pub(super) struct Site {
     pub(super) gateway: Gateway,
-    /// Or `max_answer`, if the shape is an answer.
+    /// Or `max_answer`, if the shape is a response.
     pub(super) max_body: usize,
     /// Whether the kernel kills the gateway at its limit.
     pub(super) is_enforced: bool,
@@ -54,7 +54,7 @@ impl Site {
     pub(super) async fn start(row: &Row, shape: &Shape) -> Result<Self> {
         let (api, refusing, folder) =
             (Api::start().await?, Upstream::start().await, tempfile::tempdir()?);
-        let (upstream, limit) = match row.way.is_answer() {
+        let (upstream, limit) = match row.way.is_response() {
             false => (api.address, "\nmax_body = \""),
             true => (refusing.address(), "\nmax_answer = \""),
         };
@@ -76,7 +76,7 @@ impl Site {
         let mib = policy.split_once(limit).and_then(|(_, rest)| rest.split_once("MiB"));
         let mib: usize = mib.context("the recipe has no limit in MiB")?.0.parse()?;
         let max_body = mib.min(BODY_MIB_MAX) << 20;
-        if row.way.is_answer() {
+        if row.way.is_response() {
             refuse_with(&refusing, row, shape, max_body)?;
         }
 
@@ -131,18 +131,18 @@ impl Site {
             let mut connection =
                 Connection::over(address, tokio::io::join(reading, tokio::io::sink()));
             tokio::select! {
-                answer = connection.answer("POST") => Ok(answer?),
+                response = connection.response("POST") => Ok(response?),
                 never = sending => never,
             }
         };
-        let answer = tokio::time::timeout(ANSWER_TIMEOUT, exchange).await??;
-        Ok(if answer.outcome() == Some("overloaded") { 503 } else { answer.status })
+        let response = tokio::time::timeout(RESPONSE_TIMEOUT, exchange).await??;
+        Ok(if response.outcome() == Some("overloaded") { 503 } else { response.status })
     }
 }
 
 /// Lets the upstream answer 403 with the shape, at the size that the request names.
 fn refuse_with(upstream: &Upstream, row: &Row, shape: &Shape, large_bytes: usize) -> Result<()> {
-    let (is_compressed, media_type) = (row.way == Way::GzipAnswer, shape.media_type);
+    let (is_compressed, media_type) = (row.way == Way::GzipResponse, shape.media_type);
     let body = |bytes| if is_compressed { gzip(&shape.body(bytes)) } else { Ok(shape.body(bytes)) };
     let (small, large) = (body(SMALL_BYTES)?, body(large_bytes)?);
     let large_request = row.body(shape, large_bytes)?;

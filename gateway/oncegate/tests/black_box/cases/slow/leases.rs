@@ -7,7 +7,7 @@ use oncegate_test_support::policy::{OPERATION, PAYMENTS};
 use oncegate_test_support::wait::until;
 use oncegate_test_support::world::{KEY, payment, retry_until_finished};
 use oncegate_test_support::{
-    Answer, Gate, Gateway, Policy, Reply, Route, Store, Upstream, World, case,
+    Gate, Gateway, Policy, Reply, Response, Route, Store, Upstream, World, case,
 };
 
 use crate::cases::kill_in_flight;
@@ -47,7 +47,7 @@ fn retrying_policy(upstream: &Upstream) -> Policy {
 async fn pause_in_flight(
     gateway: &Gateway,
     upstream: &Upstream,
-) -> tokio::task::JoinHandle<Answer> {
+) -> tokio::task::JoinHandle<Response> {
     let client = gateway.spawn_send(payment(KEY));
     upstream.until_runs(1).await;
     gateway.pause();
@@ -127,11 +127,11 @@ case!(on all,
         gate.open();
         let mut fresh = 0;
         for client in clients {
-            let answer = client.await.expect("the client lives");
-            match answer.outcome() {
+            let response = client.await.expect("the client lives");
+            match response.outcome() {
                 Some("fresh") => fresh += 1,
                 Some("replayed") => {}
-                _ => drop(answer.is_in_progress()),
+                _ => drop(response.is_in_progress()),
             }
         }
         assert_eq!(fresh, 1);
@@ -177,11 +177,11 @@ case!(on all,
             assert_eq!(upstream.runs(), 0);
 
             let gateway = Gateway::start(&store, &policy).await;
-            let answer = retry_until_finished(&gateway, KEY).await;
+            let response = retry_until_finished(&gateway, KEY).await;
             if two_phase {
-                answer.is_fresh(201);
+                response.is_fresh(201);
             } else {
-                answer.is_unknown();
+                response.is_unknown();
             }
             assert_eq!(upstream.runs(), usize::from(two_phase));
         }

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use oncegate_test_support::policy::{OPERATION, PAYMENTS};
 use oncegate_test_support::world::{KEY, payment};
-use oncegate_test_support::{Answer, Gateway, Policy, Route, Store, Upstream, World, case, guests};
+use oncegate_test_support::{
+    Gateway, Policy, Response, Route, Store, Upstream, World, case, guests,
+};
 
 /// A plugin that misbehaves on requests with `X-Hostile`. It runs before the plugin that reads the
 /// key.
@@ -18,16 +20,16 @@ fn hostile(upstream: &Upstream, file: &str, behaviour: &str, on_error: &str) -> 
 
 /// Sends a hundred requests whose plugin loops, and repeats that until one gets 503. On some
 /// machines all of a hundred find a free instance, one after another.
-async fn overload(world: &World) -> Vec<Answer> {
-    let mut answers: Vec<Answer> = Vec::new();
+async fn overload(world: &World) -> Vec<Response> {
+    let mut responses: Vec<Response> = Vec::new();
     for _ in 0..20 {
         let attacks = (0..100).map(|_| world.send(payment(KEY).header("X-Hostile", "1")));
-        answers.extend(futures::future::join_all(attacks).await);
-        if answers.iter().any(|answer| answer.status == 503) {
+        responses.extend(futures::future::join_all(attacks).await);
+        if responses.iter().any(|response| response.status == 503) {
             break;
         }
     }
-    answers
+    responses
 }
 
 /// More processor time than any plugin call may take.
@@ -77,16 +79,16 @@ case!(on all with guests,
         let limits = "[plugin_limits]\nwall_time = \"100ms\"\n";
         let world =
             World::start(store, |up| hostile(up, &file, "loop", "reject").section(limits)).await;
-        let answers = overload(&world).await;
+        let responses = overload(&world).await;
         let (late, rejected): (Vec<_>, Vec<_>) =
-            answers.iter().partition(|answer| answer.status == 500);
+            responses.iter().partition(|response| response.status == 500);
         assert!(!late.is_empty() && !rejected.is_empty(), "{} late", late.len());
-        for answer in late {
-            answer.is_problem(500, "plugin-failed", "same-key");
+        for response in late {
+            response.is_problem(500, "plugin-failed", "same-key");
         }
-        for answer in rejected {
-            answer.is_problem(503, "overloaded", "same-key");
-            assert_eq!(answer.header("retry-after"), Some("1"));
+        for response in rejected {
+            response.is_problem(503, "overloaded", "same-key");
+            assert_eq!(response.header("retry-after"), Some("1"));
         }
         assert_eq!(world.upstream.runs(), 0);
         world.pay(KEY).await.is_fresh(201);
@@ -94,12 +96,12 @@ case!(on all with guests,
         // An overload must not fall through to the next plugin: a retry would then get another key.
         let world =
             World::start(store, |up| hostile(up, &file, "loop", "next").section(limits)).await;
-        let answers = overload(&world).await;
+        let responses = overload(&world).await;
         let (rejected, others): (Vec<_>, Vec<_>) =
-            answers.iter().partition(|answer| answer.status == 503);
+            responses.iter().partition(|response| response.status == 503);
         assert!(!rejected.is_empty(), "all had room");
-        for answer in others {
-            assert!([201, 409].contains(&answer.status), "{answer:?}");
+        for response in others {
+            assert!([201, 409].contains(&response.status), "{response:?}");
         }
     }
 );
@@ -117,8 +119,8 @@ case!(on all with guests,
         assert_eq!(world.upstream.runs(), 1);
 
         let world = World::start(store, |up| hostile(up, &file, "trap", "forward")).await;
-        let answer = world.send(attack()).await;
-        assert_eq!((answer.status, answer.outcome()), (201, Some("unprotected")), "{answer:?}");
+        let response = world.send(attack()).await;
+        assert_eq!((response.status, response.outcome()), (201, Some("unprotected")), "{response:?}");
         assert_eq!(world.upstream.runs(), 1);
         assert_eq!(world.gateway.metrics().await.requests(), 1);
     }

@@ -61,8 +61,8 @@ case!(on all,
         world.pay("\"once-more\"").await.is_fresh(201);
         assert_eq!(world.upstream.runs(), 3);
         let again = until("the window to end", async || {
-            let answer = world.send(keyless()).await;
-            (answer.outcome() == Some("fresh")).then_some(answer)
+            let response = world.send(keyless()).await;
+            (response.outcome() == Some("fresh")).then_some(response)
         })
         .await;
         again.is_fresh(201);
@@ -84,15 +84,15 @@ case!(on all,
         let answered = Instant::now();
         let second = until("the retention to end", async || {
             let elapsed = answered.elapsed();
-            let answer = world.pay(KEY).await;
-            if answer.outcome() == Some("replayed") {
-                answer.is_replay_of(&first);
+            let response = world.pay(KEY).await;
+            if response.outcome() == Some("replayed") {
+                response.is_replay_of(&first);
                 // The record was completed before the response was sent. The store counts whole
                 // milliseconds.
                 assert!(elapsed <= RETENTION + ROUNDING, "replayed {elapsed:?} after the answer");
                 return None;
             }
-            Some(answer)
+            Some(response)
         })
         .await;
         second.is_fresh(201);

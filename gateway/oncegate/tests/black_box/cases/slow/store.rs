@@ -25,8 +25,8 @@ case!(on redis because "it pauses the one process of Redis",
         world.store.server().resume();
         // The gateway keeps the owner token, and stores the response when the store is back.
         let retry = until("the answer to be stored after all", async || {
-            let answer = world.pay(KEY).await;
-            (answer.outcome() == Some("replayed")).then_some(answer)
+            let response = world.pay(KEY).await;
+            (response.outcome() == Some("replayed")).then_some(response)
         })
         .await;
         assert_eq!(retry.text(), "{\"run\":1}");
@@ -107,9 +107,9 @@ case!(on redis because "it takes long, and the embedded store's cache would coun
                 let mut connection = world.gateway.connect().await;
                 for number in 0..each {
                     let key = format!("\"{half}-{client}-{number}\"");
-                    let answer = connection.exchange(&payment(key)).await;
-                    answer.is_fresh(201);
-                    if answer.headers.one("connection") == Some("close") {
+                    let response = connection.exchange(&payment(key)).await;
+                    response.is_fresh(201);
+                    if response.headers.one("connection") == Some("close") {
                         connection = world.gateway.connect().await;
                     }
                 }

@@ -26,7 +26,7 @@ use crate::records::label::{Label, Serial};
 use crate::records::overload::{Charge, ExecutionSlot, ScopeDigest, WritingTurn};
 use crate::telemetry::metrics::Violation;
 
-/// How long a client waits for its answer to be stored. After that it gets the answer anyway.
+/// How long a client waits for its response to be stored. After that it gets the response anyway.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the write is then retried in the background.
 const FINISH_RETRY_FOR: Duration = Duration::from_secs(3600);
@@ -51,7 +51,7 @@ pub(crate) struct Reservation {
     pub(crate) scope: ScopeDigest,
     /// Counts towards `overload.max_running`.
     pub(crate) slot: Option<ExecutionSlot>,
-    /// The memory of the answer, until it is stored.
+    /// The memory of the response, until it is stored.
     pub(crate) memory: Option<Charge>,
     /// When the call's timeout was suspended, because the response is a stream or has waited for memory.
     pub(crate) untimed_since: Option<Instant>,
@@ -77,7 +77,7 @@ pub(crate) struct ClaimedRecord {
     /// For how long a key is refused after its record has expired.
     pub(crate) refuse_for: Duration,
     /// Whether the response is stored in it. Otherwise it only says that the request has run.
-    pub(crate) keeps_answer: bool,
+    pub(crate) keeps_response: bool,
     /// When the upstream call must have ended, by the store's clock.
     pub(crate) call_ends: Timestamp,
     /// An earlier copy of the reserve command got no reply, and may still be applied, even after a
@@ -153,7 +153,7 @@ impl Reservation {
         self.lease_ends.is_over() || self.lease_has_lapsed.load(Ordering::Relaxed)
     }
 
-    /// Whether the upstream is known to execute the request: it has begun a long answer, or `ending` is
+    /// Whether the upstream is known to execute the request: it has begun a long response, or `ending` is
     /// final.
     fn has_run(&self, ending: Option<&Ending>) -> bool {
         self.untimed_since.is_some()
@@ -284,7 +284,7 @@ impl Reservation {
         let mut backoff = BACKOFF;
         loop {
             if turn.is_none() && self.memory.is_some() {
-                let waiting = self.gateway.overload.writing(answer_bytes(ending));
+                let waiting = self.gateway.overload.writing(response_bytes(ending));
                 turn = Box::pin(timeout_at(until, waiting)).await.ok()?;
             }
             let result = self.write_ending(claimed, ending, is_repeat).await;
@@ -322,8 +322,8 @@ impl Reservation {
         let event = Finish {
             claim: claimed.claim,
             fingerprint: claimed.fingerprint,
-            ending: if is_erased || !claimed.keeps_answer {
-                without_answer(ending)
+            ending: if is_erased || !claimed.keeps_response {
+                without_response(ending)
             } else {
                 ending.clone()
             },
@@ -447,20 +447,22 @@ impl Reservation {
 }
 
 /// The ending without its response, for a record that keeps none, or that an operator has erased.
-fn without_answer(ending: &Ending) -> Ending {
+fn without_response(ending: &Ending) -> Ending {
     match *ending {
-        Ending::Completed(ref answer) => {
-            Ending::Tombstone { status: answer.status, reason: TombstoneReason::ToldNotTo }
+        Ending::Completed(ref response) => {
+            Ending::Tombstone { status: response.status, reason: TombstoneReason::ToldNotTo }
         }
         Ending::Tombstone { status, reason } => Ending::Tombstone { status, reason },
-        Ending::Unknown { reason, .. } => Ending::Unknown { reason, answer: None },
+        Ending::Unknown { reason, .. } => Ending::Unknown { reason, response: None },
     }
 }
 
-pub(super) fn answer_bytes(ending: &Ending) -> usize {
+pub(super) fn response_bytes(ending: &Ending) -> usize {
     match ending {
-        Ending::Completed(answer) => answer.body.len(),
-        Ending::Unknown { answer, .. } => answer.as_ref().map_or(0, |answer| answer.body.len()),
+        Ending::Completed(response) => response.body.len(),
+        Ending::Unknown { response, .. } => {
+            response.as_ref().map_or(0, |response| response.body.len())
+        }
         Ending::Tombstone { .. } => 0,
     }
 }

@@ -4,8 +4,8 @@
 use oncegate_config::layers::Environment;
 use oncegate_core::evidence::{self, Evidence, Execution, Rules, SentKey};
 use oncegate_core::{
-    Answer, Fingerprint, Identity, Operation, OwnerToken, Phases, Release, Reserve, ReserveVerdict,
-    State,
+    Fingerprint, Identity, Operation, OwnerToken, Phases, Release, Reserve, ReserveVerdict, State,
+    StoredResponse,
 };
 use oncegate_http::upstream::LeaseEnd;
 use oncegate_plugin_host::{Host, Limits};
@@ -93,7 +93,7 @@ async fn reserved_after(gateway: &Arc<Gateway>, may_land_late: bool) -> Reserved
             claim: Claim { owner: OWNER, fence },
             retention: LEASE,
             call_ends: now.after(LEASE),
-            keeps_answer: true,
+            keeps_response: true,
             may_land_late,
         }],
         lease: LEASE,
@@ -110,7 +110,11 @@ async fn reserved_after(gateway: &Arc<Gateway>, may_land_late: bool) -> Reserved
 }
 
 fn completed() -> Ending {
-    Ending::Completed(Arc::new(Answer { status: 201, headers: Vec::new(), body: b"ok".to_vec() }))
+    Ending::Completed(Arc::new(StoredResponse {
+        status: 201,
+        headers: Vec::new(),
+        body: b"ok".to_vec(),
+    }))
 }
 
 /// The state of the record after all background tasks have ended.
@@ -341,7 +345,7 @@ async fn with_lost_reply(ending: Ending, act: Evidence) -> Arc<Gateway> {
 
 #[tokio::test(start_paused = true)]
 async fn a_repeated_ending_does_not_bring_back_a_removed_record() {
-    let unknown = Ending::Unknown { reason: UnknownReason::ConnectionLost, answer: None };
+    let unknown = Ending::Unknown { reason: UnknownReason::ConnectionLost, response: None };
     for (ending, act) in [(unknown, Evidence::Operator), (completed(), Evidence::OperatorForgets)] {
         let gateway = with_lost_reply(ending, act).await;
         assert_eq!(final_state(&gateway).await, None);
@@ -369,14 +373,14 @@ async fn a_freed_key_whose_stream_has_begun_is_held_again() {
     gateway.store.release(&IDENTITY, Release { owner: OWNER, fence: None }).await.expect("freed");
     intervention::note_removal(&gateway.store, &IDENTITY, &record, record.reserved_at).await;
     permit.begin_stream();
-    permit.finish(Ending::Unknown { reason: UnknownReason::BrokenAnswer, answer: None }).await;
+    permit.finish(Ending::Unknown { reason: UnknownReason::BrokenAnswer, response: None }).await;
     assert!(matches!(final_state(&gateway).await, Some(State::Unknown { .. })));
     assert!(!violations(&gateway, "restored"));
 }
 
 /// The erasure comes after the owner has looked for its note.
 #[tokio::test(start_paused = true)]
-async fn an_answer_that_passes_an_erasure_is_erased_by_its_owner() {
+async fn a_response_that_passes_an_erasure_is_erased_by_its_owner() {
     let gateway = gateway(&FaultPlan::default()).await;
     let permit = reserved(&gateway).await.dispatch(LEASE, Instant::now() + LEASE);
     let fence = permit.reservation().fence().expect("a fence");

@@ -326,7 +326,7 @@ impl Candidates {
 
     /// Makes the plan. Look-first candidates that are still in the list have a record.
     pub(super) fn into_plan(mut self) -> Result<Plan, NoKey> {
-        // Existing records come first: they are the answer, unless they are replaced.
+        // Existing records come first: they are the response, unless they are replaced.
         self.list.sort_by_key(|candidate| candidate.strategy == Strategy::Reserve);
         let has_record = |candidate: &Candidate| candidate.strategy != Strategy::Reserve;
         // Forward the key that the upstream has already seen, or gets from other gateways.

@@ -3,7 +3,7 @@
 //!
 //! The gateway verifies no signature in a scope header, and that of a webhook only if the policy
 //! says so. An impostor can therefore reach the identity of another caller's request. The impostor
-//! must not get the stored answer, and must not block the key with a request that the upstream
+//! must not get the stored response, and must not block the key with a request that the upstream
 //! refuses.
 
 use oncegate_core::evidence::Evidence;
@@ -26,7 +26,7 @@ const SIGNATURE_REFUSED: [u16; 3] = [400, 401, 403];
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Action {
     /// Respond by this verdict of the store.
-    Answer(ReserveVerdict),
+    Respond(ReserveVerdict),
     /// The operation has ended, but the caller is not proved to be its owner.
     Withhold,
     /// The record belongs to another request. Continue without it.
@@ -69,7 +69,7 @@ pub(crate) fn judge(
     // Not even the fingerprint of such a record is known.
     if is_unreadable(record) {
         let reason = UnknownReason::Unreadable;
-        return Action::Answer(ReserveVerdict::Unknown { reason, answer: None });
+        return Action::Respond(ReserveVerdict::Unknown { reason, response: None });
     }
     // If the record's creator also has a record under the current rule, that one decides.
     let has_other_record = match planned.is_by_other_caller {
@@ -88,7 +88,7 @@ pub(crate) fn judge(
             // Guests share this receipt. Report the unknown outcome, so that the guest who sent the request can
             // take the record over.
             (true, ReserveVerdict::Unknown { reason, .. }) => {
-                Action::Answer(ReserveVerdict::Unknown { reason, answer: None })
+                Action::Respond(ReserveVerdict::Unknown { reason, response: None })
             }
             (true, _) => mismatch(plan, record, now),
         };
@@ -101,7 +101,7 @@ pub(crate) fn judge(
         Standing::Counts => {}
         Standing::PassedBy => return Action::Skip,
         Standing::Occupied if is_running(record, now) => return Action::Occupied,
-        Standing::Occupied => return Action::Answer(ReserveVerdict::Mismatch),
+        Standing::Occupied => return Action::Respond(ReserveVerdict::Mismatch),
     }
     // A request of some account or tenant made this record, so its response is not this caller's. The
     // record of a user's credential has the same mark, so only its label can show that it is this request's.
@@ -109,7 +109,7 @@ pub(crate) fn judge(
         && owner::is_superseded(&record.claim.owner)
         && !written_for.is_retry(planned)
     {
-        return Action::Answer(ReserveVerdict::Mismatch);
+        return Action::Respond(ReserveVerdict::Mismatch);
     }
     // Whether an impostor may have made the record. A webhook's route has `settle` for that.
     let is_unproven = !matches!(planned.access, Access::Owner | Access::Sender);
@@ -137,14 +137,14 @@ pub(crate) fn judge(
             Action::Withhold
         }
         ReserveVerdict::Unknown { reason, .. } if !may_see => {
-            Action::Answer(ReserveVerdict::Unknown { reason, answer: None })
+            Action::Respond(ReserveVerdict::Unknown { reason, response: None })
         }
         ReserveVerdict::Replay { .. }
         | ReserveVerdict::NotKept { .. }
         | ReserveVerdict::Unknown { .. }
         | ReserveVerdict::Busy { .. }
         | ReserveVerdict::Expired { .. }
-        | ReserveVerdict::Proceed { .. } => Action::Answer(verdict),
+        | ReserveVerdict::Proceed { .. } => Action::Respond(verdict),
     }
 }
 
@@ -212,7 +212,7 @@ fn mismatch(plan: &Plan, record: &Record, now: Timestamp) -> Action {
         State::Claimed { lease_until } | State::Dispatched { lease_until } if now < lease_until => {
             let running_for = now.since(record.reserved_at);
             let lease_left = lease_until.since(now);
-            Action::Answer(ReserveVerdict::Busy { running_for, lease_left })
+            Action::Respond(ReserveVerdict::Busy { running_for, lease_left })
         }
         // The store removes it only if it is still unsettled by the store's own clock.
         State::Dispatched { .. } | State::Unknown { .. } if plan.replaces_unsettled => {
@@ -223,7 +223,7 @@ fn mismatch(plan: &Plan, record: &Record, now: Timestamp) -> Action {
         | State::Unknown { .. }
         | State::Completed { .. }
         | State::Tombstone { .. }
-        | State::Expired { .. } => Action::Answer(ReserveVerdict::Mismatch),
+        | State::Expired { .. } => Action::Respond(ReserveVerdict::Mismatch),
     }
 }
 
@@ -237,7 +237,7 @@ fn is_running(record: &Record, now: Timestamp) -> bool {
 /// The status with which the upstream ended the operation, if that is known.
 fn final_status(record: &Record) -> Option<u16> {
     match &record.state {
-        State::Completed { answer, .. } => Some(answer.status),
+        State::Completed { response, .. } => Some(response.status),
         State::Tombstone { status, reason, .. } => {
             (*reason != TombstoneReason::Resolved).then_some(*status)
         }

@@ -185,8 +185,8 @@ pub(crate) fn provenance(context: &Context, plan: &Plan) -> Option<Provenance> {
 pub(crate) fn may_be_anothers(context: &Context, plan: &Plan, verdict: &ReserveVerdict) -> bool {
     match verdict {
         ReserveVerdict::Proceed { .. } | ReserveVerdict::Expired { .. } => false,
-        ReserveVerdict::Replay { answer, .. } => !matches!(
-            written_for(context, plan, Label::of_answer(answer).as_ref()),
+        ReserveVerdict::Replay { response, .. } => !matches!(
+            written_for(context, plan, Label::of_response(response).as_ref()),
             WrittenFor::Unknown | WrittenFor::SameCallerAndKey
         ),
         ReserveVerdict::Mismatch

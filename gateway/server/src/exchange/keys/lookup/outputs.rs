@@ -199,7 +199,7 @@ async fn by_rule<'a>(
                 .extend(RuleOutput::with_alternative(rule, output, Source::Plugins).chain(common));
         }
         Err(failed @ NoKey::Failed(_)) => return Err(failed),
-        // A plugin's refusal, as for a wrong signature, also denies access to stored answers.
+        // A plugin's refusal, as for a wrong signature, also denies access to stored responses.
         Err(NoKey::Rejected(_)) => return Ok(Vec::new()),
         Err(NoKey::Unprotected(why)) => today.is_bypassed = why == PassReason::Bypass,
         Err(NoKey::Refused(_)) => {}

@@ -32,7 +32,7 @@ pub(crate) struct Plan {
     pub(crate) after: Vec<PlannedRecord>,
     /// Whether the store has a record of the request by a rule that creates no new records.
     pub(crate) has_earlier_record: bool,
-    /// Whether the request may replace another one that has its key and no final answer.
+    /// Whether the request may replace another one that has its key and no final response.
     pub(crate) replaces_unsettled: bool,
     /// Whether `only_consecutive` does not apply, so that the request never counts as a deliberate repeat. That is so
     /// if its key is derived from one that the client has chosen, or if it has a key under an overlap from before
@@ -257,7 +257,7 @@ impl Plan {
     }
 
     /// The record with this identity, if only its owner can reach it. For any other, only the finished
-    /// record shows who may get the answer.
+    /// record shows who may get the response.
     pub(crate) fn owned(&self, identity: &Identity) -> Option<&PlannedRecord> {
         self.in_order()
             .find(|planned| planned.identity == *identity && planned.access == Access::Owner)

@@ -90,7 +90,7 @@ pub(super) fn release_derivations(
 }
 
 /// Adds the derivations of earlier releases to `current`. The record of the whole credential (0.1.0)
-/// comes first, because its answer can always be replayed.
+/// comes first, because its response can always be replayed.
 pub(super) fn with_earlier_releases(
     settings: DerivationSettings<'_>,
     rule_output: &RuleOutput<'_>,

@@ -8,7 +8,8 @@ use std::time::Duration;
 use flate2::{Compression, write::GzEncoder};
 use oncegate_config::layers::Environment;
 use oncegate_core::{
-    Answer, Claim, Ending, Finish, Framer, OnUnknown, OwnerToken, Phases, Reserve, ReserveVerdict,
+    Claim, Ending, Finish, Framer, OnUnknown, OwnerToken, Phases, Reserve, ReserveVerdict,
+    StoredResponse,
 };
 use oncegate_plugin_host::{Decision, Host, KeySource, Limits, Part};
 use oncegate_policy::loading::Source;
@@ -316,7 +317,7 @@ async fn record_of_0_1(request: &Buffered) -> Option<(Identity, Fingerprint)> {
     ))
 }
 
-/// The facts that decide whether an answer is withheld.
+/// The facts that decide whether a response is withheld.
 #[derive(Default)]
 struct FirstExecution {
     is_derived: bool,
@@ -380,7 +381,7 @@ async fn record(writer: Writer, request: &Buffered) -> Option<FirstExecution> {
         };
         let verdict = store.reserve(&identity, event, None).await.expect("a verdict");
         let ReserveVerdict::Proceed { fence, .. } = verdict else { panic!("{verdict:?}") };
-        let ending = Ending::Completed(Arc::new(Answer {
+        let ending = Ending::Completed(Arc::new(StoredResponse {
             status: 201,
             headers: Vec::new(),
             body: Vec::new(),
@@ -436,7 +437,7 @@ fn whatever_an_earlier_rule_recorded_is_found() {
         recorded.fetch_add(1, Ordering::Relaxed);
         let signature = if case.is_signed_anew { "2" } else { "1" };
         let retry = runtime.block_on(outcome(case.request(after, &id, signature)));
-        // With another signature, a name gives no access to the answer of a guessable key, or to an
+        // With another signature, a name gives no access to the response of a guessable key, or to an
         // answer that may be another caller's.
         // A sent key in the form of a derived one has no record under the whole credential.
         let may_be_withheld = SCOPES[case.route.1].contains("Authorization")

@@ -1,4 +1,4 @@
-//! Decompresses an upstream's answer for a reader in the gateway, within the memory budget.
+//! Decompresses an upstream's response for a reader in the gateway, within the memory budget.
 //!
 //! The budget has counted only the compressed bytes, and the content can be a thousand times as large.
 
@@ -31,11 +31,11 @@ impl<'a> Content<'a> {
         if let Some(content) = small_content(headers, body) {
             return (content.len() <= limit).then(|| Self { bytes: content.into(), _room: None });
         }
-        let room = gateway.overload.answer_contents.take(COPIES * limit).await;
+        let room = gateway.overload.response_contents.take(COPIES * limit).await;
         let headers = headers.clone();
         let body = body.clone();
         let content =
-            gateway.answer_pool.run(async move { decompress(&headers, &body, limit) }).await?;
+            gateway.response_pool.run(async move { decompress(&headers, &body, limit) }).await?;
         Some(Self { bytes: content.into(), _room: room })
     }
 }

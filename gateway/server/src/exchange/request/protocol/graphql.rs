@@ -47,7 +47,7 @@ impl PersistedDocument {
         reason.starts_with("a persisted document").then_some(Self::Mutation)
     }
 
-    /// What an answer means, if that differs from `by_status`.
+    /// What a response means, if that differs from `by_status`.
     pub(super) fn judge(
         self,
         status: u16,
@@ -66,7 +66,7 @@ impl PersistedDocument {
     }
 }
 
-/// Whether [`has_result`] parses the body of an answer with this head.
+/// Whether [`has_result`] parses the body of a response with this head.
 pub(crate) fn may_have_result(head: &Parts) -> bool {
     !head.status.is_success() && media_type(head).to_ascii_lowercase().contains("json")
 }
@@ -74,7 +74,7 @@ pub(crate) fn may_have_result(head: &Parts) -> bool {
 /// Whether a failure has a GraphQL result in which a top-level field was resolved. Any field of a result
 /// can set the HTTP status, so a 403 may follow a mutation that has run.
 ///
-/// The answer alone shows this, because the key of a GraphQL request may come from any plugin. An error
+/// The response alone shows this, because the key of a GraphQL request may come from any plugin. An error
 /// of a top-level field shows nothing: it is that operation's own refusal.
 pub(super) fn has_result(head: &Parts, body: &[u8], limit: usize) -> bool {
     if !may_have_result(head) {
@@ -95,12 +95,12 @@ pub(super) fn has_result(head: &Parts, body: &[u8], limit: usize) -> bool {
         depth > Some(1) || is_graphql && has_field
     };
     let decompressed = decompress(&head.headers, body, limit);
-    let Some(answer) = JsonText::parse(decompressed.as_deref().unwrap_or(body)) else {
+    let Some(response) = JsonText::parse(decompressed.as_deref().unwrap_or(body)) else {
         return false;
     };
     let mut is_resolved_in_batch = false;
-    answer.items(|_, result| is_resolved_in_batch = is_resolved_in_batch || is_resolved(result));
-    is_resolved_in_batch || is_resolved(answer)
+    response.items(|_, result| is_resolved_in_batch = is_resolved_in_batch || is_resolved(result));
+    is_resolved_in_batch || is_resolved(response)
 }
 
 fn each_error<'a>(result: JsonText<'a>, mut each: impl FnMut(JsonText<'a>)) {
@@ -119,16 +119,16 @@ fn media_type(head: &Parts) -> &str {
 fn is_not_run(status: u16, body: &[u8]) -> bool {
     const MESSAGES: [&str; 2] = ["PersistedQueryNotFound", "PersistedQueryNotSupported"];
     const CODES: [&str; 2] = ["PERSISTED_QUERY_NOT_FOUND", "PERSISTED_QUERY_NOT_SUPPORTED"];
-    let Some(answer) = JsonText::parse(body) else { return status == BAD_REQUEST };
+    let Some(response) = JsonText::parse(body) else { return status == BAD_REQUEST };
     let is_one_of = |value: Option<JsonText<'_>>, texts: [&str; 2]| {
         value.is_some_and(|value| texts.into_iter().any(|text| value.equals(&text.into())))
     };
     let mut is_unknown = false;
-    each_error(answer, |error| {
+    each_error(response, |error| {
         let code = error.member("extensions").and_then(|extensions| extensions.member("code"));
         is_unknown |= is_one_of(error.member("message"), MESSAGES) || is_one_of(code, CODES);
     });
-    match answer.member("data") {
+    match response.member("data") {
         None => is_unknown || status == BAD_REQUEST,
         Some(data) => is_unknown && data.is_null(),
     }
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_without_the_document_frees_the_key() {
+    fn a_response_without_the_document_frees_the_key() {
         use Meaning::{Release, Store, Unknown};
         let not_found = r#"{"errors":[{"message":"PersistedQueryNotFound"}]}"#;
         let by_code =

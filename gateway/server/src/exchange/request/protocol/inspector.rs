@@ -19,7 +19,7 @@ use crate::base::framing::text::Splitter;
 use crate::base::framing::{Framing, is_compressed};
 use crate::exchange::gateway::Gateway;
 
-/// What the protocol says about an answer.
+/// What the protocol says about a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Finding {
     /// The HTTP status decides.
@@ -34,7 +34,7 @@ pub(crate) enum Finding {
     /// The stream has ended without the message that answers the request. The outcome is unknown, and a
     /// replay would leave the retry waiting.
     Unanswered,
-    /// The answer breaks the rules of its framing, so the outcome is unknown.
+    /// The response breaks the rules of its framing, so the outcome is unknown.
     Malformed,
 }
 
@@ -44,7 +44,7 @@ impl Finding {
         matches!(self, Self::Rpc(ending) if ending.has_messages)
     }
 
-    /// Whether an answer with the status of a failure has the result of an execution. A compressed body
+    /// Whether a response with the status of a failure has the result of an execution. A compressed body
     /// is read up to `limit`.
     pub(crate) fn has_result(self, head: &Parts, body: Option<&Bytes>, limit: usize) -> bool {
         self == Self::Plugin(Meaning::Store) && !head.status.is_success()
@@ -52,7 +52,7 @@ impl Finding {
     }
 }
 
-/// Inspects the body of one answer.
+/// Inspects the body of one response.
 pub(crate) struct Inspector<'a> {
     gateway: &'a Gateway,
     head: &'a Parts,
@@ -251,7 +251,7 @@ impl<'a> Inspector<'a> {
         }
     }
 
-    /// What the protocol says about an answer that is buffered, or is too large for that.
+    /// What the protocol says about a response that is buffered, or is too large for that.
     pub(crate) async fn inspect_whole(
         mut self,
         body: Option<&Bytes>,

@@ -13,7 +13,7 @@ use crate::base::framing::text::{TextFormat, offset_after};
 use crate::base::framing::{Framing, is_compressed};
 use crate::records::overload::Overload;
 
-/// Adapts a stored answer to the headers of the retry that receives it.
+/// Adapts a stored response to the headers of the retry that receives it.
 ///
 /// The upstream chose the CORS headers and the `Content-Encoding` for the first client. The retry may
 /// come from another origin, accept other encodings, or have a part of the events already.
@@ -33,15 +33,15 @@ pub(crate) fn replay(
     Response::from_parts(head, body)
 }
 
-/// The last event that the retry has, if the answer consists of server-sent events.
-pub(crate) fn last_event_id<'a>(retry: &'a HeaderMap, answer: &HeaderMap) -> Option<&'a [u8]> {
+/// The last event that the retry has, if the response consists of server-sent events.
+pub(crate) fn last_event_id<'a>(retry: &'a HeaderMap, response: &HeaderMap) -> Option<&'a [u8]> {
     let id = retry.get("last-event-id").filter(|id| !id.is_empty())?;
-    (Framing::of(answer) == Some(Framing::Text(TextFormat::Events))).then(|| id.as_bytes())
+    (Framing::of(response) == Some(Framing::Text(TextFormat::Events))).then(|| id.as_bytes())
 }
 
-/// Whether the retry can read the answer's body as it is.
-pub(crate) fn accepts_encoding(retry: &HeaderMap, answer: &HeaderMap) -> bool {
-    let coding = answer.get(header::CONTENT_ENCODING).and_then(|coding| coding.to_str().ok());
-    !is_compressed(answer)
+/// Whether the retry can read the response's body as it is.
+pub(crate) fn accepts_encoding(retry: &HeaderMap, response: &HeaderMap) -> bool {
+    let coding = response.get(header::CONTENT_ENCODING).and_then(|coding| coding.to_str().ok());
+    !is_compressed(response)
         || coding.and_then(|coding| decompress::accepts(retry, coding)) == Some(true)
 }

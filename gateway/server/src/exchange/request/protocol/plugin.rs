@@ -15,8 +15,8 @@ use http_body_util::{BodyExt, Limited, StreamBody};
 use hyper::body::Frame;
 use oncegate_core::Operation;
 use oncegate_plugin_host::{
-    Adapted, AdaptedMessage, Answer, DeriveError, GatewayRefusal, Interpretation, Plugin, Replay,
-    Request,
+    self as plugin_host, Adapted, AdaptedMessage, DeriveError, GatewayRefusal, Interpretation,
+    Plugin, Replay, Request,
 };
 use oncegate_policy::routes::{Guard, Route};
 
@@ -29,7 +29,7 @@ use crate::exchange::gateway::Gateway;
 use crate::records::overload::{Charge, content_bytes};
 use crate::rules::generation::Generation;
 
-/// The largest message that is adapted: the highest `max_answer`. A stored answer may be from a policy
+/// The largest message that is adapted: the highest `max_answer`. A stored response may be from a policy
 /// with a higher limit than today's.
 const MESSAGE_MAX: usize = 64 << 20;
 
@@ -96,7 +96,7 @@ impl ProtocolPlugin {
         })))
     }
 
-    pub(super) fn reads_answers(&self) -> bool {
+    pub(super) fn reads_responses(&self) -> bool {
         self.interprets() || self.adapts()
     }
 
@@ -130,10 +130,10 @@ impl ProtocolPlugin {
             let reading = async move {
                 let request = inner.kept.get().map_or(&inner.request, |(view, _)| view);
                 let bytes_to_parse = || message_bytes + content_bytes(request, inner.max_body);
-                let _room = inner.gateway.overload.answer_readers.room(bytes_to_parse).await;
+                let _room = inner.gateway.overload.response_readers.room(bytes_to_parse).await;
                 call.await
             };
-            gateway.answer_pool.run(reading).await
+            gateway.response_pool.run(reading).await
         } else {
             call.await
         };
@@ -164,9 +164,10 @@ impl ProtocolPlugin {
         head: &Parts,
         message: Option<Bytes>,
     ) -> Result<Option<Interpretation>, Problem> {
-        let answer = answer_of(head, message.clone());
-        let call =
-            |inner: Arc<Inner>| async move { inner.plugin.interpret(&inner.view(), &answer).await };
+        let response = response_of(head, message.clone());
+        let call = |inner: Arc<Inner>| async move {
+            inner.plugin.interpret(&inner.view(), &response).await
+        };
         self.call(message.as_ref(), call).await
     }
 
@@ -184,15 +185,15 @@ impl ProtocolPlugin {
         message: &Bytes,
         about: &Arc<Replay>,
     ) -> Result<Adapted, Problem> {
-        let answer = answer_of(head, Some(message.clone()));
+        let response = response_of(head, Some(message.clone()));
         let about = Arc::clone(about);
         let call = |inner: Arc<Inner>| async move {
-            inner.plugin.adapt(&inner.view(), &answer, &about).await
+            inner.plugin.adapt(&inner.view(), &response, &about).await
         };
         self.call(Some(message), call).await
     }
 
-    /// Adapts a stored answer or a joined stream to the retry. In a stream of text each message is
+    /// Adapts a stored response or a joined stream to the retry. In a stream of text each message is
     /// adapted when it has arrived. Any other stream is one message.
     pub(crate) async fn adapt(
         &self,
@@ -237,11 +238,11 @@ impl ProtocolPlugin {
     }
 }
 
-/// An upstream's answer as plugins see it.
-pub(crate) fn answer_of(head: &Parts, body: Option<Bytes>) -> Arc<Answer> {
+/// An upstream's response as plugins see it.
+pub(crate) fn response_of(head: &Parts, body: Option<Bytes>) -> Arc<plugin_host::Response> {
     let status = head.status.as_u16();
     let headers = head.headers.clone();
-    Arc::new(Answer { status, headers, body, ..Answer::default() })
+    Arc::new(plugin_host::Response { status, headers, body, ..plugin_host::Response::default() })
 }
 
 /// A body, followed by the trailers if there are any.

@@ -142,8 +142,8 @@ impl Failure {
 
 /// Ends a stream of envelopes with a status if its outcome becomes unknown, so that the client's library
 /// can show why. Within a message that is not possible, and the stream is aborted as any other.
-pub(crate) fn with_status_on_break(answer: &HeaderMap, body: Body) -> Body {
-    let Some(envelope) = Framing::of(answer).and_then(Framing::envelope) else { return body };
+pub(crate) fn with_status_on_break(response: &HeaderMap, body: Body) -> Body {
+    let Some(envelope) = Framing::of(response).and_then(Framing::envelope) else { return body };
     let mut scanner = Some(EnvelopeScanner::new(envelope));
     let frames = BodyStream::new(body).map(move |frame| match frame {
         Ok(frame) => {

@@ -57,8 +57,8 @@ impl Effect {
     pub(crate) async fn until(&self, events: u64) {
         let mut connection = Connection::to(self.address).await;
         connection.send(&Request::get(&format!("/{events}"))).await.expect("the service runs");
-        let answer = timeout(TIMEOUT, connection.answer("GET")).await;
-        let answer = answer.unwrap_or_else(|_| panic!("waited in vain for {events} events"));
-        assert_eq!(answer.expect("an answer").status, 200);
+        let response = timeout(TIMEOUT, connection.response("GET")).await;
+        let response = response.unwrap_or_else(|_| panic!("waited in vain for {events} events"));
+        assert_eq!(response.expect("an answer").status, 200);
     }
 }

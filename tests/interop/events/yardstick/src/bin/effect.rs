@@ -19,7 +19,7 @@ use hyper_util::rt::TokioIo;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-const ANSWER: &str = r#"{"id":"ch_3NqJ1aLkdIwHu7ix0vTt4XyZ","status":"succeeded","amount":500}"#;
+const RESPONSE: &str = r#"{"id":"ch_3NqJ1aLkdIwHu7ix0vTt4XyZ","status":"succeeded","amount":500}"#;
 
 struct Service {
     takes: Duration,
@@ -40,18 +40,18 @@ async fn main() -> Result<()> {
         let (stream, _) = listener.accept().await?;
         stream.set_nodelay(true)?;
         let service = Arc::clone(&service);
-        let answer = service_fn(move |request| {
+        let response = service_fn(move |request| {
             let service = Arc::clone(&service);
-            async move { Ok::<_, Infallible>(service.answer(request).await) }
+            async move { Ok::<_, Infallible>(service.respond(request).await) }
         });
         // How a connection ends is up to its client.
-        let serve = http1::Builder::new().serve_connection(TokioIo::new(stream), answer);
+        let serve = http1::Builder::new().serve_connection(TokioIo::new(stream), response);
         tokio::spawn(async move { drop(serve.await) });
     }
 }
 
 impl Service {
-    async fn answer(&self, request: Request<Incoming>) -> Response<Full<Bytes>> {
+    async fn respond(&self, request: Request<Incoming>) -> Response<Full<Bytes>> {
         if request.method() == Method::GET {
             let wanted = request.uri().path().trim_start_matches('/').parse().unwrap_or(0);
             let mut done = self.done.subscribe();
@@ -65,7 +65,7 @@ impl Service {
             tokio::time::sleep(self.takes).await;
         }
         self.done.send_modify(|done| *done += 1);
-        let mut response = Response::new(Full::from(ANSWER));
+        let mut response = Response::new(Full::from(RESPONSE));
         let headers = response.headers_mut();
         headers.insert(header::CONTENT_TYPE, http::HeaderValue::from_static("application/json"));
         headers.insert("idempotency-status", http::HeaderValue::from_static("fresh"));

@@ -1,6 +1,6 @@
 //! Decompresses a replay for a client that does not accept its `Content-Encoding`.
 //!
-//! The upstream chose the encoding for the first client. The stored answer stays unchanged. It is
+//! The upstream chose the encoding for the first client. The stored response stays unchanged. It is
 //! decompressed as fast as the client reads, so only one chunk is in memory.
 
 use std::io::{self, Read};

@@ -1,4 +1,4 @@
-//! JSON answers of any size, like those of an order API.
+//! JSON responses of any size, like those of an order API.
 
 use std::fmt::Write;
 

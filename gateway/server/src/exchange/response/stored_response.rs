@@ -8,7 +8,7 @@ use bytes::Bytes;
 use http::response::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 use hyper::ext::ReasonPhrase;
-use oncegate_core::Answer;
+use oncegate_core::StoredResponse;
 use oncegate_policy::values::ReplayDrop;
 
 use super::echo::echoed_ids;
@@ -31,7 +31,7 @@ pub(crate) fn to_stored(
     head: &Parts,
     body: &[u8],
     trailers: Option<&HeaderMap>,
-) -> Answer {
+) -> StoredResponse {
     let drop = &context.guard().replay_drop;
     let mut headers: Vec<_> = stored_lines(&head.headers, "", drop).collect();
     for id in echoed_ids(request, &head.headers, drop) {
@@ -48,7 +48,7 @@ pub(crate) fn to_stored(
     if let Some(remembered) = remembered.filter(|remembered| !remembered.is_empty()) {
         headers.push((REMEMBERED.to_owned(), remembered.to_vec()));
     }
-    Answer { status: head.status.as_u16(), headers, body: body.to_vec() }
+    StoredResponse { status: head.status.as_u16(), headers, body: body.to_vec() }
 }
 
 /// The trailers that a replay would have.
@@ -76,7 +76,7 @@ fn stored_lines(
         .map(move |(name, value)| ([prefix, name.as_str()].concat(), value.as_bytes().to_vec()))
 }
 
-/// A stored answer without its body.
+/// A stored response without its body.
 pub(crate) struct StoredHead {
     pub(crate) head: Parts,
     pub(crate) trailers: Option<HeaderMap>,
@@ -85,17 +85,17 @@ pub(crate) struct StoredHead {
     pub(crate) echoed: Vec<HeaderName>,
 }
 
-/// Treats a stored answer as untrusted input: an invalid header is dropped, and an invalid status
+/// Treats a stored response as untrusted input: an invalid header is dropped, and an invalid status
 /// becomes 502.
-impl From<Answer> for StoredHead {
-    fn from(answer: Answer) -> Self {
+impl From<StoredResponse> for StoredHead {
+    fn from(response: StoredResponse) -> Self {
         let (mut head, ()) = Response::new(()).into_parts();
-        head.status = StatusCode::from_u16(answer.status).unwrap_or(StatusCode::BAD_GATEWAY);
-        head.headers.reserve(answer.headers.len() + GATEWAY_HEADERS);
+        head.status = StatusCode::from_u16(response.status).unwrap_or(StatusCode::BAD_GATEWAY);
+        head.headers.reserve(response.headers.len() + GATEWAY_HEADERS);
         let mut trailers = None;
         let mut remembered = Bytes::new();
         let mut echoed = Vec::new();
-        for (name, value) in answer.headers {
+        for (name, value) in response.headers {
             if !headers::is_record_metadata(&name) {
                 append(&mut head.headers, &name, value);
             } else if let Some(name) = name.strip_prefix(TRAILER_PREFIX) {

@@ -11,17 +11,17 @@ use oncegate_core::{Judgement, Meaning, Proof};
 
 use super::declared::Declared;
 
-/// What an answer shows of an execution, from the least to the most.
+/// What a response shows of an execution, from the least to the most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum ShownExecution {
     NotShown,
     /// The request may have run, or may still run.
     Possible,
-    /// The request has run, and the answer has its result.
+    /// The request has run, and the response has its result.
     Finished,
 }
 
-/// What each source says about one answer.
+/// What each source says about one response.
 #[derive(Clone, Copy)]
 pub(super) struct Opinions {
     pub(super) status: StatusCode,
@@ -35,11 +35,11 @@ pub(super) struct Opinions {
     pub(super) usual: Judgement,
 }
 
-/// Decides what an answer means. `execution` may parse the body, so it is called only for a release.
+/// Decides what a response means. `execution` may parse the body, so it is called only for a release.
 pub(super) fn verdict(opinions: Opinions, execution: impl FnOnce() -> ShownExecution) -> Judgement {
     let Opinions { status, declared, .. } = opinions;
     match proposal(opinions) {
-        // An inner gateway's "in progress" must not become the operation's answer.
+        // An inner gateway's "in progress" must not become the operation's response.
         Judgement::Store if declared == Some(Declared::Refused) => Judgement::Unknown,
         judgement @ (Judgement::Store | Judgement::Unknown) => judgement,
         release @ Judgement::Release(_) => match execution().max(declared_execution(opinions)) {
@@ -53,7 +53,7 @@ pub(super) fn verdict(opinions: Opinions, execution: impl FnOnce() -> ShownExecu
 /// The meaning before the check for an execution. A declared unknown outcome wins. Then come the plugin, the
 /// header `Idempotency-Status`, and the usual rules. The route's lists can veto a release by the last two.
 fn proposal(Opinions { status, by_plugin, listed, declared, usual }: Opinions) -> Judgement {
-    let by_answer = match (declared, by_plugin) {
+    let by_response = match (declared, by_plugin) {
         (Some(Declared::Unknown), _) => return Judgement::Unknown,
         (_, Some(meaning)) => return Judgement::of(meaning, Proof::Plugin),
         (Some(Declared::Released | Declared::Refused), None) => Judgement::Release(Proof::Declared),
@@ -63,10 +63,10 @@ fn proposal(Opinions { status, by_plugin, listed, declared, usual }: Opinions) -
         }
         (Some(Declared::Copied | Declared::Executed) | None, None) => usual,
     };
-    match (by_answer, listed) {
+    match (by_response, listed) {
         (Judgement::Release(_), Some(Meaning::Store)) => Judgement::Store,
         (Judgement::Release(_), Some(Meaning::Unknown)) => Judgement::Unknown,
-        (_, Some(_) | None) => by_answer,
+        (_, Some(_) | None) => by_response,
     }
 }
 

@@ -3,7 +3,7 @@
 //! repeated request would get it as a replay.
 //!
 //! These statuses also report final results, such as a declined card. So each rule needs evidence from
-//! the answer or the request. Without it, the status keeps its usual meaning.
+//! the response or the request. Without it, the status keeps its usual meaning.
 
 use std::borrow::Cow;
 
@@ -43,20 +43,20 @@ const THROTTLING_CODES: [&str; 14] = [
     "TransactionInProgressException",
 ];
 
-/// The proof that `request` was not executed, if the answer is such a refusal.
+/// The proof that `request` was not executed, if the response is such a refusal.
 pub(super) fn proof(request: &HeaderMap, head: &Parts, body: Option<&[u8]>) -> Option<Proof> {
-    let answer = Refusal { headers: &head.headers, body };
+    let refusal = Refusal { headers: &head.headers, body };
     let is_conditional = || PRECONDITIONS.iter().any(|name| request.contains_key(*name));
     match head.status.as_u16() {
         // With a payment, a 402 may follow the work: x402 settles after the handler has run.
-        402 if !carries_payment(request) && answer.names_price() => Some(Proof::PaymentDemand),
+        402 if !carries_payment(request) && refusal.names_price() => Some(Proof::PaymentDemand),
         412 if is_conditional() => Some(Proof::Precondition),
         428 if !is_conditional() => Some(Proof::Precondition),
         415 if is_compressed(request) && head.headers.contains_key(header::ACCEPT_ENCODING) => {
             Some(Proof::Challenge)
         }
-        400 if answer.asks_for_dpop_nonce() => Some(Proof::Challenge),
-        400 | 503 | 509 if answer.is_throttling(request) => Some(Proof::Throttled),
+        400 if refusal.asks_for_dpop_nonce() => Some(Proof::Challenge),
+        400 | 503 | 509 if refusal.is_throttling(request) => Some(Proof::Throttled),
         _ => None,
     }
 }
@@ -84,7 +84,7 @@ fn is_from_aws_client(request: &HeaderMap) -> bool {
         || request.contains_key("x-amz-target")
 }
 
-/// An upstream's answer. Its body is read only by a rule that needs it.
+/// An upstream's response. Its body is read only by a rule that needs it.
 struct Refusal<'a> {
     headers: &'a HeaderMap,
     body: Option<&'a [u8]>,
@@ -100,7 +100,7 @@ impl Refusal<'_> {
             })
     }
 
-    /// RFC 9449, section 8. A server may send a new nonce with any answer, so the header is not enough.
+    /// RFC 9449, section 8. A server may send a new nonce with any response, so the header is not enough.
     fn asks_for_dpop_nonce(&self) -> bool {
         self.headers.contains_key("dpop-nonce")
             && self.json().is_some_and(|body| {
@@ -168,16 +168,16 @@ mod tests {
             .collect()
     }
 
-    fn proof_of(request: &str, status: u16, answer: &str, body: &[u8]) -> Option<Proof> {
-        let response = http::Response::builder().status(status).body(());
-        let (mut head, ()) = response.expect("a response").into_parts();
-        head.headers = headers(answer);
+    fn proof_of(request: &str, status: u16, response: &str, body: &[u8]) -> Option<Proof> {
+        let empty = http::Response::builder().status(status).body(());
+        let (mut head, ()) = empty.expect("a response").into_parts();
+        head.headers = headers(response);
         proof(&headers(request), &head, Some(body))
     }
 
     fn check(expected: Option<Proof>, cases: &[(&str, u16, &str, &str)]) {
-        for case @ (request, status, answer, body) in cases {
-            assert_eq!(proof_of(request, *status, answer, body.as_bytes()), expected, "{case:?}");
+        for case @ (request, status, response, body) in cases {
+            assert_eq!(proof_of(request, *status, response, body.as_bytes()), expected, "{case:?}");
         }
     }
 
@@ -190,10 +190,10 @@ mod tests {
             ("www-authenticate: Bearer\nwww-authenticate: lsat macaroon=\"a\"", ""),
             ("www-authenticate: Payment id=\"a\"", ""),
         ];
-        for (answer, body) in prices {
+        for (response, body) in prices {
             for unpaid in ["", "authorization: Bearer a", "accept-payment: tempo/charge"] {
-                check(Some(Proof::PaymentDemand), &[(unpaid, 402, answer, body)]);
-                check(None, &[(unpaid, 200, answer, body), (unpaid, 500, answer, body)]);
+                check(Some(Proof::PaymentDemand), &[(unpaid, 402, response, body)]);
+                check(None, &[(unpaid, 200, response, body), (unpaid, 500, response, body)]);
             }
             for paid in [
                 "x-payment: e30=",
@@ -201,7 +201,7 @@ mod tests {
                 "authorization: L402 a:b",
                 "authorization: Bearer a\nauthorization: payment e30",
             ] {
-                check(None, &[(paid, 402, answer, body)]);
+                check(None, &[(paid, 402, response, body)]);
             }
         }
     }
@@ -293,9 +293,9 @@ mod tests {
                 0..12,
             ),
             status in prop::sample::select(vec![400, 402, 503]),
-            answer in prop::sample::select(vec!["dpop-nonce: a", "content-encoding: gzip"]),
+            response in prop::sample::select(vec!["dpop-nonce: a", "content-encoding: gzip"]),
         ) {
-            prop_assert_eq!(proof_of(AWS, status, answer, pieces.concat().as_bytes()), None);
+            prop_assert_eq!(proof_of(AWS, status, response, pieces.concat().as_bytes()), None);
         }
     }
 }

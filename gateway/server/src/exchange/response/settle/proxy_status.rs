@@ -21,7 +21,7 @@ const NOT_SENT: &[&str] = &[
     "tls_certificate_error",
 ];
 
-/// Errors for an answer that was missing or incomplete.
+/// Errors for a response that was missing or incomplete.
 const MAY_HAVE_RUN: &[&str] = &[
     "connection_read_timeout",
     "connection_terminated",

@@ -31,7 +31,7 @@ use crate::base::headers;
 use crate::base::outcome::Outcome;
 use crate::exchange::execution::stage::Buffered;
 use crate::exchange::request::context::Context;
-use crate::exchange::request::protocol::{Finding, answer_of, may_have_result};
+use crate::exchange::request::protocol::{Finding, may_have_result, response_of};
 
 /// The status with which an upstream that knows keys refuses a retry while the first attempt runs.
 pub(crate) const STILL_RUNNING: u16 = 409;
@@ -49,18 +49,18 @@ pub(crate) struct Disposition {
     pub(crate) finding: Finding,
 }
 
-/// An answer whose body has ended, or is too large to wait for.
+/// A response whose body has ended, or is too large to wait for.
 #[derive(Clone, Copy)]
-pub(crate) struct UpstreamAnswer<'a> {
+pub(crate) struct UpstreamResponse<'a> {
     pub(crate) head: &'a Parts,
-    /// `None` if the answer cannot be stored.
+    /// `None` if the response cannot be stored.
     pub(crate) body: Option<&'a Bytes>,
     pub(crate) trailers: Option<&'a HeaderMap>,
     /// Set for a stream, which was inspected as it passed.
     finding: Option<Finding>,
 }
 
-impl<'a> UpstreamAnswer<'a> {
+impl<'a> UpstreamResponse<'a> {
     pub(crate) fn new(
         head: &'a Parts,
         body: Option<&'a Bytes>,
@@ -72,14 +72,14 @@ impl<'a> UpstreamAnswer<'a> {
 }
 
 /// Decides what the response means for the record. Large bodies are parsed on a blocking pool.
-pub(crate) async fn settle(request: &Buffered, answer: UpstreamAnswer<'_>) -> Disposition {
-    let UpstreamAnswer { head, body, trailers, finding } = answer;
+pub(crate) async fn settle(request: &Buffered, response: UpstreamResponse<'_>) -> Disposition {
+    let UpstreamResponse { head, body, trailers, finding } = response;
     if let Some(capture) = &request.capture {
-        capture.set_answer(head, body);
+        capture.set_response(head, body);
     }
     let Buffered { context, view, .. } = request;
     let finding = match finding {
-        None if context.protocol().inspects_answers() => {
+        None if context.protocol().inspects_responses() => {
             let inspector =
                 context.protocol().inspector(&context.gateway, head, context.guard().max_answer);
             Box::pin(inspector.inspect_whole(body, trailers)).await
@@ -87,7 +87,7 @@ pub(crate) async fn settle(request: &Buffered, answer: UpstreamAnswer<'_>) -> Di
         finding => finding.unwrap_or(Finding::Nothing),
     };
     let demand = demand::proof(&request.parts.headers, head, body.map(Bytes::as_ref));
-    if !takes_long(request, answer) {
+    if !takes_long(request, response) {
         return decide(context, view, head, body, finding, demand).await;
     }
     // The pool's thread gets its own copy of the view, so it also frees what it parses.
@@ -104,35 +104,37 @@ pub(crate) async fn settle(request: &Buffered, answer: UpstreamAnswer<'_>) -> Di
             response_bytes
                 + pool_context.guard().settle.plugin.as_ref().map_or(0, |_| view.body.len())
         };
-        let _room = pool_context.gateway.overload.answer_readers.room(bytes_to_parse).await;
+        let _room = pool_context.gateway.overload.response_readers.room(bytes_to_parse).await;
         decide(&pool_context, &Arc::new(view), &head, body.as_ref(), finding, demand).await
     });
-    Box::pin(context.gateway.answer_pool.run(deciding)).await
+    Box::pin(context.gateway.response_pool.run(deciding)).await
 }
 
 /// Whether [`settle`] may wait for a plugin or for the blocking pool.
-pub(crate) fn may_wait(request: &Buffered, answer: UpstreamAnswer<'_>) -> bool {
+pub(crate) fn may_wait(request: &Buffered, response: UpstreamResponse<'_>) -> bool {
     let context = &request.context;
     context.guard().settle.plugin.is_some()
         || context.protocol().plugin().is_some()
-        || context.protocol().inspects_answers() && is_compressed(&answer.head.headers)
-        || takes_long(request, answer)
+        || context.protocol().inspects_responses() && is_compressed(&response.head.headers)
+        || takes_long(request, response)
 }
 
 /// Whether the decision may have to parse a large request or response body.
-fn takes_long(request: &Buffered, answer: UpstreamAnswer<'_>) -> bool {
-    let UpstreamAnswer { head, body, .. } = answer;
+fn takes_long(request: &Buffered, response: UpstreamResponse<'_>) -> bool {
+    let UpstreamResponse { head, body, .. } = response;
     let context = &request.context;
-    let is_large_answer = body.is_some_and(|body| is_large(body));
+    let is_large_response = body.is_some_and(|body| is_large(body));
     let expands =
         |body: &Bytes| is_compressed(&head.headers) && small_content(&head.headers, body).is_none();
-    if may_have_result(head) && (is_large_answer || body.is_some_and(expands)) {
+    if may_have_result(head) && (is_large_response || body.is_some_and(expands)) {
         return true;
     }
     let name = context.guard().settle.plugin.as_ref();
     match name.and_then(|name| context.generation.plugin(name)) {
-        Some(plugin) => is_large_answer || plugin.manifest().needs.body && is_large(request.body()),
-        None => is_large_answer && context.protocol().needs().parses_answer,
+        Some(plugin) => {
+            is_large_response || plugin.manifest().needs.body && is_large(request.body())
+        }
+        None => is_large_response && context.protocol().needs().parses_response,
     }
 }
 
@@ -213,7 +215,7 @@ async fn decide(
     }
 }
 
-/// The outcome of an answer by its head alone, for streams and shadow mode.
+/// The outcome of a response by its head alone, for streams and shadow mode.
 pub(crate) fn outcome_by_head(guard: &Guard, request: &HeaderMap, head: &Parts) -> Outcome {
     let status = head.status.as_u16();
     let declared = Declared::of(&head.headers);
@@ -239,17 +241,19 @@ pub(crate) fn outcome_by_head(guard: &Guard, request: &HeaderMap, head: &Parts) 
     }
 }
 
-/// The outcome of an answer that frees the key. After an inner gateway's `unconfirmed`, the key is free so that
+/// The outcome of a response that frees the key. After an inner gateway's `unconfirmed`, the key is free so that
 /// the retry reaches that gateway, but the request may have run.
-pub(crate) fn outcome_of_release(answer: &HeaderMap) -> Outcome {
-    match answer.get(headers::STATUS).is_some_and(|status| status == Outcome::Unconfirmed.as_str())
+pub(crate) fn outcome_of_release(response: &HeaderMap) -> Outcome {
+    match response
+        .get(headers::STATUS)
+        .is_some_and(|status| status == Outcome::Unconfirmed.as_str())
     {
         true => Outcome::Unconfirmed,
         false => Outcome::Released,
     }
 }
 
-/// What the route's own lists say about the status of an answer.
+/// What the route's own lists say about the status of a response.
 fn listed(table: &SettleTable, head: &Parts, finding: Finding) -> Option<Meaning> {
     match finding {
         Finding::Rpc(ending) => ending.listed(table),
@@ -306,9 +310,9 @@ async fn call_plugin(
     body: Option<&Bytes>,
 ) -> Option<Option<plugin_host::Settlement>> {
     let plugin = context.generation.plugin(name)?;
-    let answer = answer_of(head, body.cloned());
+    let response = response_of(head, body.cloned());
     let began = Instant::now();
-    let result = plugin.settle(view, &answer).await;
+    let result = plugin.settle(view, &response).await;
     context.gateway.metrics.plugin_called(name, began.elapsed());
     match result {
         Ok(settlement) => {
@@ -325,7 +329,7 @@ async fn call_plugin(
     }
 }
 
-/// Whether the route keeps answers, and the upstream has not sent `Idempotency-Keep: no`.
+/// Whether the route keeps responses, and the upstream has not sent `Idempotency-Keep: no`.
 pub(crate) fn may_keep(guard: &Guard, headers: &HeaderMap) -> bool {
     let is_no = |value: &http::HeaderValue| value.as_bytes().eq_ignore_ascii_case(b"no");
     guard.settle.keep && !headers.get(headers::KEEP).is_some_and(is_no)
@@ -341,18 +345,18 @@ mod tests {
     use crate::exchange::reserve::tests::buffered;
 
     #[tokio::test]
-    async fn a_large_answer_is_read_on_another_thread_and_not_behind_new_requests() {
+    async fn a_large_response_is_read_on_another_thread_and_not_behind_new_requests() {
         const SMALL: &str = r#"{"errors":[{"message":"PersistedQueryNotFound"}]}"#;
         let large = Bytes::from(SMALL.to_owned() + &" ".repeat(64 << 10));
         let (head, ()) = http::Response::new(()).into_parts();
         let gateway = gateway(&FaultPlan::default()).await;
         let request = buffered(&gateway);
         let _new_requests = gateway.blocking_pool.occupy();
-        let other_answers = gateway.answer_pool.occupy();
+        let other_responses = gateway.response_pool.occupy();
         let at_once = |body: &Bytes| {
-            let answer = UpstreamAnswer::new(&head, Some(body), None, None);
-            let disposition = settle(&request, answer).now_or_never();
-            assert_eq!(may_wait(&request, answer), disposition.is_none());
+            let response = UpstreamResponse::new(&head, Some(body), None, None);
+            let disposition = settle(&request, response).now_or_never();
+            assert_eq!(may_wait(&request, response), disposition.is_none());
             disposition.map(|disposition| disposition.meaning)
         };
         assert_eq!(at_once(&large), Some(Meaning::Store), "nobody reads it");
@@ -361,9 +365,9 @@ mod tests {
         request.context.protocol().learn(&bypass);
         assert_eq!(at_once(&SMALL.into()), Some(Meaning::Release));
         assert_eq!(at_once(&large), None);
-        drop(other_answers);
+        drop(other_responses);
         assert_eq!(
-            settle(&request, UpstreamAnswer::new(&head, Some(&large), None, None)).await.meaning,
+            settle(&request, UpstreamResponse::new(&head, Some(&large), None, None)).await.meaning,
             Meaning::Release
         );
     }

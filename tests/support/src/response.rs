@@ -6,7 +6,7 @@ use crate::http1::{Framing, Headers};
 
 /// A response, as it was received.
 #[derive(Clone, Debug)]
-pub struct Answer {
+pub struct Response {
     /// The status code.
     pub status: u16,
     /// Every header line, in order.
@@ -17,7 +17,7 @@ pub struct Answer {
     pub trailers: Headers,
     /// How the body was delimited.
     pub framing: Framing,
-    /// Informational answers that came before.
+    /// Informational responses that came before.
     pub informational: Vec<u16>,
 }
 
@@ -30,7 +30,7 @@ pub struct Problem {
     pub retry: String,
 }
 
-impl Answer {
+impl Response {
     /// The one value of this header.
     #[track_caller]
     pub fn header(&self, name: &str) -> Option<&str> {

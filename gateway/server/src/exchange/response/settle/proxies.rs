@@ -15,7 +15,7 @@ use oncegate_policy::responses::Delivery::{self, MayHaveRun, NotSent};
 /// How much of a body is searched. The error pages of proxies are shorter.
 const SEARCHED_BYTES: usize = 4096;
 
-/// One answer of a known proxy. The first pattern that matches is used.
+/// One response of a known proxy. The first pattern that matches is used.
 struct ProxyPattern {
     proxy: &'static str,
     statuses: &'static [u16],
@@ -86,7 +86,7 @@ const PATTERNS: &[ProxyPattern] = &[
         text: &["upstream connect error or disconnect/reset before headers"],
         ..DEFAULT
     },
-    // An operator can change the text of Envoy's own answers. Only the service's answers have this
+    // An operator can change the text of Envoy's own responses. Only the service's responses have this
     // header.
     ProxyPattern {
         proxy: "Envoy",
@@ -169,7 +169,7 @@ const PATTERNS: &[ProxyPattern] = &[
         ..DEFAULT
     },
     // Also sent when the instance aborted or ran out of memory:
-    // cloud.google.com/run/docs/troubleshooting. The service's answers have the same `Server`, and
+    // cloud.google.com/run/docs/troubleshooting. The service's responses have the same `Server`, and
     // can differ by `Retry-After`.
     ProxyPattern {
         proxy: "Cloud Run",
@@ -212,7 +212,7 @@ const SPRING_BOOT: [&[&str]; 2] = [
     &["Whitelabel Error Page", "status=503"],
 ];
 
-/// The parts of an answer that are searched.
+/// The parts of a response that are searched.
 pub(super) struct ErrorPage<'a> {
     status: u16,
     headers: &'a HeaderMap,
@@ -228,7 +228,7 @@ impl<'a> ErrorPage<'a> {
         Self { status, headers, text: body.map(|body| &body[..body.len().min(SEARCHED_BYTES)]) }
     }
 
-    /// Which proxy made this answer, and whether it had sent the request. `None` for an answer of the
+    /// Which proxy made this response, and whether it had sent the request. `None` for a response of the
     /// service.
     pub(super) fn delivery(&self, trust_refused_stream: bool) -> Option<(&'static str, Delivery)> {
         let Self { status, headers, .. } = *self;
@@ -286,7 +286,7 @@ impl<'a> ErrorPage<'a> {
 }
 
 /// Whether Envoy says that it tried more than once (`include_attempt_count_in_response`). The rest of
-/// the answer is then about the last try only.
+/// the response is then about the last try only.
 pub(super) fn shows_retry(headers: &HeaderMap) -> bool {
     let mut counts = headers.get_all("x-envoy-attempt-count").iter();
     counts.any(|count| !matches!(count.as_bytes(), b"0" | b"1"))
@@ -370,7 +370,7 @@ mod tests {
             ("overflow", NotSent),
         ] {
             check(503, envoy, &format!("{RESET}{reason}"), Some(expected));
-            // The answer of one sidecar, forwarded by another.
+            // The response of one sidecar, forwarded by another.
             let marked = format!("{envoy}\nx-envoy-upstream-service-time: 4");
             check(503, &marked, &format!("{RESET}{reason}"), Some(expected));
         }
@@ -386,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_of_the_service_match_no_proxy() {
+    fn responses_of_the_service_match_no_proxy() {
         let marked = "server: envoy\nx-envoy-upstream-service-time: 14";
         for head in
             [marked, "server: istio-envoy\nx-envoy-upstream-service-time: 1", "", "server: nginx"]

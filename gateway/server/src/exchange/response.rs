@@ -3,4 +3,4 @@
 
 pub(crate) mod echo;
 pub(crate) mod settle;
-pub(crate) mod stored_answer;
+pub(crate) mod stored_response;

@@ -22,15 +22,15 @@ const ID_SUFFIXES: [&str; 7] = [
     "traceid",
 ];
 
-/// The ids that the upstream has copied from the request into its answer.
+/// The ids that the upstream has copied from the request into its response.
 pub(crate) fn echoed_ids(
     request: &HeaderMap,
-    answer: &HeaderMap,
+    response: &HeaderMap,
     drop: &ReplayDrop,
 ) -> Vec<HeaderName> {
     let is_kept = |name: &HeaderName| drop.keep.iter().any(|kept| kept == name.as_str());
-    let ids = answer.keys().filter(|name| is_id(name) && !is_kept(name));
-    ids.filter(|name| request.get_all(*name) == answer.get_all(*name)).cloned().collect()
+    let ids = response.keys().filter(|name| is_id(name) && !is_kept(name));
+    ids.filter(|name| request.get_all(*name) == response.get_all(*name)).cloned().collect()
 }
 
 /// Adapts the stored headers to a retry. `echoed` names the ids to copy from the retry.

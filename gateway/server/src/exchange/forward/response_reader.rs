@@ -18,11 +18,11 @@ use oncegate_http::upstream::ResponseBody;
 use tokio::time::Instant;
 
 use crate::base::outcome::Outcome;
-use crate::exchange::answer::settle::outcome_by_head;
 use crate::exchange::body::prepend;
 use crate::exchange::execution::permit::Dispatched;
 use crate::exchange::execution::stage::CallOutcome;
 use crate::exchange::request::context::Context;
+use crate::exchange::response::settle::outcome_by_head;
 
 /// The memory for a response without `Content-Length` grows in steps of this factor.
 const GROWTH: usize = 4;
@@ -33,7 +33,7 @@ pub(crate) fn unasked_bytes(context: &Context) -> usize {
     context.guard().max_answer.min(context.gateway.overload.unasked_bytes())
 }
 
-/// Buffers an answer of up to `limit` bytes. A larger one is passed on, after at most `limit`
+/// Buffers a response of up to `limit` bytes. A larger one is passed on, after at most `limit`
 /// bytes of delay.
 pub(crate) async fn read(response: Response<ResponseBody>, limit: usize) -> CallOutcome {
     let (head, body) = response.into_parts();
@@ -43,7 +43,7 @@ pub(crate) async fn read(response: Response<ResponseBody>, limit: usize) -> Call
     read_body(head, body, limit, |start| start).await
 }
 
-/// Reads an answer of more than [`unasked_bytes`] when there is memory for it. `deadline` is that of the
+/// Reads a response of more than [`unasked_bytes`] when there is memory for it. `deadline` is that of the
 /// upstream call, and `request` has the headers that were sent.
 pub(crate) async fn read_large(
     context: &Context,

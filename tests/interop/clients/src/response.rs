@@ -6,12 +6,12 @@ use serde_json::Value;
 
 /// What a client library returned.
 #[derive(Clone, Debug)]
-pub(crate) enum Answer {
+pub(crate) enum Returned {
     /// The result of the operation, as far as the client can see.
     Result(Response),
     /// The server rejected the request.
     Refusal(Response),
-    /// There was no answer.
+    /// There was no response.
     Nothing(String),
 }
 
@@ -23,33 +23,33 @@ pub(crate) struct Response {
 }
 
 /// Parses a line into the request id and the result.
-pub(crate) fn parse(line: &str) -> Option<(usize, Answer)> {
+pub(crate) fn parse(line: &str) -> Option<(usize, Returned)> {
     let mut parts = line.splitn(4, '\t');
     let mut part = || parts.next();
     let (id, status) = (part()?.parse().ok()?, part()?.parse().ok()?);
     let (outcome, text) = (part()?.to_owned(), part()?.to_owned());
     let told = match status {
-        0 => Answer::Nothing(text),
-        1..400 => Answer::Result(Response { status, outcome, text }),
-        400.. => Answer::Refusal(Response { status, outcome, text }),
+        0 => Returned::Nothing(text),
+        1..400 => Returned::Result(Response { status, outcome, text }),
+        400.. => Returned::Refusal(Response { status, outcome, text }),
     };
     Some((id, told))
 }
 
-impl Answer {
-    /// Whether this is the answer of the execution with this number.
+impl Returned {
+    /// Whether this is the response of the execution with this number.
     pub(crate) fn is_result_of(&self, run: usize) -> bool {
-        let Self::Result(answer) = self else { return false };
-        let text: Value = serde_json::from_str(&answer.text).unwrap_or_default();
-        text["run"] == run && ["fresh", "replayed"].contains(&answer.outcome.as_str())
+        let Self::Result(response) = self else { return false };
+        let text: Value = serde_json::from_str(&response.text).unwrap_or_default();
+        text["run"] == run && ["fresh", "replayed"].contains(&response.outcome.as_str())
     }
 }
 
-impl fmt::Display for Answer {
+impl fmt::Display for Returned {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (word, Response { status, outcome, text }) = match self {
-            Self::Result(answer) => ("a result", answer),
-            Self::Refusal(answer) => ("a refusal", answer),
+            Self::Result(response) => ("a result", response),
+            Self::Refusal(response) => ("a refusal", response),
             Self::Nothing(error) => return write!(out, "no answer ({error})"),
         };
         write!(out, "{word} ({status} {outcome:?} {text})")

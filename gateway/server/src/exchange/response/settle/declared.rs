@@ -4,7 +4,7 @@
 //! the request was executed.
 //!
 //! An API may call a service behind another gateway, and copy the headers of that call's error into its
-//! own answer, as Express does. "Released" is then about the nested call, while the API has run.
+//! own response, as Express does. "Released" is then about the nested call, while the API has run.
 //!
 //! The key cannot tell a nested call from a forwarded request, because an API should pass its key on. `Via` can: a
 //! gateway adds itself to `Via` when it forwards a request, and a call that an API makes has no such entry. So if
