@@ -2,7 +2,7 @@
 //!
 //! They run a plugin through the plugin host alone. From the server they take only how a policy
 //! limits a plugin, how it finds the record of a request, and the directory and file names under which
-//! earlier builds of a plugin are kept (`carry_over`).
+//! earlier builds of a plugin are kept (`overlaps`).
 
 pub mod captured;
 mod checks;

@@ -1,18 +1,20 @@
 //! The server of the Oncegate idempotency gateway: the request path, authentication, the admin API and reloads.
 //! The command line is in another crate.
 //!
-//! Each directory uses only those before it: `base`, `rules`, `telemetry`, `records`, `fleet`, `exchange`,
-//! `admin`, `app`. A test checks this order.
+//! Each directory uses only those before it: `base`, `auth`, `generation`, `overlaps`, `telemetry`, `records`,
+//! `fleet`, `exchange`, `admin`, `app`. A test checks this order.
 
 mod admin;
 mod app;
+mod auth;
 mod base;
 mod exchange;
 mod fleet;
 #[cfg(test)]
 mod fuzz;
+mod generation;
+pub mod overlaps;
 mod records;
-mod rules;
 mod telemetry;
 
 pub use self::app::watch::WatchedFiles;
@@ -27,10 +29,11 @@ pub use self::exchange::{
 };
 pub use self::fleet::history::EarlierKeys;
 pub use self::fleet::moving;
+pub use self::generation::Generation;
+pub use self::generation::kept_components::{kept_directories, name_with_digest};
+pub use self::generation::plugins::{
+    host_or_cache as plugin_host_or_cache, limits as plugin_limits,
+};
 pub use self::records::label::{KeyDigest, key_digest};
-pub use self::rules::carry_over;
-pub use self::rules::generation::Generation;
-pub use self::rules::kept_components::kept_directories;
-pub use self::rules::plugins::{host_or_cache as plugin_host_or_cache, limits as plugin_limits};
 pub use self::telemetry::decision::DecisionLine;
 pub use self::telemetry::process_log;

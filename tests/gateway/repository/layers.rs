@@ -20,8 +20,18 @@ const LAYERS: [&[&str]; 8] = [
 ];
 
 /// The folders of `gateway/server/src`. Each uses only those before it.
-const SERVER_FOLDERS: [&str; 8] =
-    ["base", "rules", "telemetry", "records", "fleet", "exchange", "admin", "app"];
+const SERVER_FOLDERS: [&str; 10] = [
+    "base",
+    "auth",
+    "generation",
+    "overlaps",
+    "telemetry",
+    "records",
+    "fleet",
+    "exchange",
+    "admin",
+    "app",
+];
 
 /// The folders of `gateway/policy/src`. Each uses only those before it.
 const POLICY_FOLDERS: [&str; 10] = [

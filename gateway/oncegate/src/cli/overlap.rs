@@ -18,7 +18,7 @@ use oncegate_policy::loading::{Draft, LoadedConfig};
 use oncegate_policy::process::Settings;
 use oncegate_rules::history::KeyHistory;
 use oncegate_rules::review::merge_warning;
-use oncegate_server::carry_over::{Carried, Digests, carry_over, history_of_files, outdated_pins};
+use oncegate_server::overlaps::{Carried, Digests, carry_over, history_of_files, outdated_pins};
 use oncegate_server::{kept_directories, stored_key_history};
 
 use super::admin_client::AdminClient;

@@ -15,7 +15,8 @@ use anyhow::{Context as _, Result};
 use oncegate_config::bounded::{self, COMPONENT_BYTES_MAX};
 use oncegate_config::terminal::print_stderr;
 use oncegate_core::hex;
-use oncegate_server::carry_over::{BUILDS_FOLDER, name_with_digest};
+use oncegate_server::name_with_digest;
+use oncegate_server::overlaps::BUILDS_FOLDER;
 use sha2::{Digest, Sha256};
 
 /// If the directory is larger than this, each build prints a reminder to clean it up.

@@ -7,7 +7,7 @@ use oncegate_admin_api::Level;
 use oncegate_policy::routes::{Mode, Route};
 
 use crate::exchange::gateway::Gateway;
-use crate::rules::generation::Generation;
+use crate::generation::Generation;
 
 /// `None` for a route that promises nothing: it has no guard, or is in shadow mode.
 pub(super) fn of(gateway: &Gateway, route: &Route) -> Option<Level> {

@@ -22,7 +22,7 @@ use crate::base::open_files::RAISE_THE_LIMIT;
 use crate::exchange::gateway::Gateway;
 use crate::fleet::membership::member_list::MemberState;
 use crate::fleet::unknown::totals::{Operations, Totals, enforced};
-use crate::rules::generation::Generation;
+use crate::generation::Generation;
 use crate::telemetry::log_queue;
 use crate::telemetry::metrics::process;
 

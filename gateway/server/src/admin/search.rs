@@ -14,9 +14,9 @@ use oncegate_store::{Listing, ScanFilter};
 use super::rejection::{Rejection, failed};
 use crate::base::owner;
 use crate::exchange::gateway::Gateway;
+use crate::generation::Generation;
 use crate::records::label::KeyDigest;
 use crate::records::overload::ScopeDigest;
-use crate::rules::generation::Generation;
 
 /// The time limit of a scan. The commands of `oncegate` wait for 30 s.
 const LISTING_TIME_MAX: Duration = Duration::from_secs(20);

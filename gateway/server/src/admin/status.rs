@@ -20,7 +20,7 @@ use super::values::{mode_name, time};
 use super::{level, problems};
 use crate::base::clock;
 use crate::exchange::gateway::{Gateway, ReloadReport};
-use crate::rules::generation::Generation;
+use crate::generation::Generation;
 use crate::telemetry::audit::Author;
 use crate::telemetry::metrics::process;
 

@@ -18,7 +18,7 @@ use crate::base::periodic;
 use crate::exchange::gateway::Gateway;
 use crate::exchange::schedule_probes;
 use crate::fleet::membership::sealing::SealingGate;
-use crate::rules::kept_components::KEEP_EVERY;
+use crate::generation::kept_components::KEEP_EVERY;
 use crate::telemetry::protection_watch::CHECK_EVERY;
 use crate::telemetry::refusal_watch::SAMPLE_EVERY;
 

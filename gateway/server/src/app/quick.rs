@@ -10,7 +10,7 @@ use oncegate_policy::loading::{LoadedConfig, Quick, quick};
 
 use super::key_history::stored_key_history;
 use crate::base::clock;
-use crate::rules::carry_over::end_of_old_fingerprint;
+use crate::overlaps::end_of_old_fingerprint;
 
 /// Builds the policy for these options, and for the records that are in its store.
 pub async fn quick_policy(mut options: Quick, env: &Environment) -> Result<LoadedConfig, Problems> {

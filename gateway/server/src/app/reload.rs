@@ -19,9 +19,9 @@ use oncegate_rules::review::{other_store_note, review_reload, review_rollback};
 use self::notes::{ChangeNotes, about_files};
 use crate::base::clock;
 use crate::exchange::gateway::{Gateway, ReloadReport};
-use crate::rules::downloads::Downloads;
-use crate::rules::generation::Generation;
-use crate::rules::rollback_watch::RollbackWatch;
+use crate::generation::Generation;
+use crate::generation::downloads::Downloads;
+use crate::generation::rollback_watch::RollbackWatch;
 
 const RESTART_FAILS: &str = "A restart with this policy would fail too.";
 

@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::reload::{Cause, Reloader};
 use crate::exchange::gateway::{Gateway, ReloadReport};
-use crate::rules::downloads::{DownloadFailure, Downloads};
+use crate::generation::downloads::{DownloadFailure, Downloads};
 
 /// How often to check whether the plugins of a recent reload fail, so that it must be rolled back.
 const CHECK_EVERY: Duration = Duration::from_secs(1);

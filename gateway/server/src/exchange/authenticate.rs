@@ -18,12 +18,12 @@ use super::keys::lookup::reads_principal;
 use super::request::context::Context;
 use super::request::reply::Reply;
 use super::request::target::filed_path;
+use crate::auth::identification::{Denial, Unidentified, is_sent};
+use crate::auth::{Authenticated, Authenticator};
 use crate::base::blocking_pool::is_large;
 use crate::base::clock;
 use crate::base::pass_reason::PassReason;
 use crate::base::problem::Problem;
-use crate::rules::auth::identification::{Denial, Unidentified, is_sent};
-use crate::rules::auth::{Authenticated, Authenticator};
 use crate::telemetry::metrics::Miss;
 
 /// The authenticated caller.

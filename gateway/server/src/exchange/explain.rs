@@ -22,13 +22,13 @@ use super::keys::identity::{
 };
 use super::request::target::{check_derived_key, filed_path, find_route};
 use super::route::host_name;
+use crate::auth::identification::Unidentified;
+use crate::auth::{Authenticated, Authenticator, Tenant};
 use crate::base::clock;
 use crate::base::fingerprint::{LargeValues, fingerprint_of};
 use crate::base::pass_reason::PassReason;
 use crate::base::problem::Problem;
-use crate::rules::auth::identification::Unidentified;
-use crate::rules::auth::{Authenticated, Authenticator, Tenant};
-use crate::rules::generation::Generation;
+use crate::generation::Generation;
 
 /// The result of [`explain`].
 pub struct Explanation {

@@ -50,7 +50,7 @@ use super::gateway::Gateway;
 use super::keys::lookup::{Access, Plan, PlannedRecord, Role};
 use super::request::context::Context;
 use super::request::telemetry::Telemetry;
-use crate::rules::generation::Generation;
+use crate::generation::Generation;
 
 /// A key's route is chosen by [`route_of`].
 const ROUTES: &str = r#"

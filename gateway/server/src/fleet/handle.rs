@@ -7,9 +7,9 @@ use arc_swap::ArcSwap;
 use tokio_util::task::TaskTracker;
 
 use crate::base::blocking_pool::BlockingPool;
+use crate::generation::Generation;
 use crate::records::metered::MeteredStore;
 use crate::records::waiters::Waiters;
-use crate::rules::generation::Generation;
 use crate::telemetry::audit::Audit;
 use crate::telemetry::metrics::Metrics;
 

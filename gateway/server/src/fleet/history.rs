@@ -40,7 +40,7 @@ use super::handle::Handle;
 use super::unknown::UnknownOutcomes;
 use crate::base::clock::format_time;
 use crate::base::{clock, periodic};
-use crate::rules::generation::Generation;
+use crate::generation::Generation;
 use crate::telemetry::metrics::Violation;
 
 const NOTICES_MAX: usize = 16;

@@ -20,10 +20,10 @@ use serde_json::{Value, json};
 use super::handle::Handle;
 use crate::base::clock::{self, now, rfc3339};
 use crate::base::owner;
+use crate::generation::Generation;
 use crate::records::label::{Label, sent_key};
 use crate::records::resolvers::{self, Resolved};
 use crate::records::{intervention, label};
-use crate::rules::generation::Generation;
 use crate::telemetry::audit::Author;
 
 /// How many resolutions are sent to the store at a time.

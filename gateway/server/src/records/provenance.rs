@@ -2,7 +2,7 @@
 //! [label](super::label) while a route has old rules, which may give one record to requests that the present
 //! rules keep apart. `exchange/keys/lookup/old_rules.rs` compares it.
 
-use crate::rules::digests::ShortDigest;
+use crate::generation::digests::ShortDigest;
 
 /// The route that a request had, and what the route's own rule found in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use oncegate_admin_api::{CurrentProblem, Severity};
 use parking_lot::Mutex;
 
-use crate::rules::generation::Generation;
+use crate::generation::Generation;
 
 /// The problem ends after this time without a failure, as the alert `OncegatePluginFails` does.
 const KEPT_FOR: Duration = Duration::from_secs(10 * 60);

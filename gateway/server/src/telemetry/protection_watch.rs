@@ -14,7 +14,7 @@ use oncegate_rules::stored::describe_scope;
 use parking_lot::Mutex;
 
 use super::metrics::{Metrics, Miss, MissedWrites};
-use crate::rules::generation::Generation;
+use crate::generation::Generation;
 
 /// The pause between two checks for the log.
 pub(crate) const CHECK_EVERY: Duration = Duration::from_secs(1);

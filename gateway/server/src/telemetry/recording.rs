@@ -20,7 +20,7 @@ use oncegate_policy::routes::Route;
 use tokio::sync::mpsc;
 
 pub(crate) use self::line::LineWriter;
-use crate::rules::generation::Generation;
+use crate::generation::Generation;
 
 /// The length of the queue. Further requests are dropped.
 const QUEUE_MAX: usize = 256;

@@ -8,8 +8,8 @@ use std::time::SystemTime;
 
 use oncegate_config::layers::Environment;
 use oncegate_policy::loading::Draft;
-use oncegate_server::carry_over::{Carried, Digests, Drawback, carry_over, history_of_files};
 use oncegate_server::has_served_here;
+use oncegate_server::overlaps::{Carried, Digests, Drawback, carry_over, history_of_files};
 
 /// Adds the overlaps to `text`, the new policy. `replaced` is the text of the old file. An error says why
 /// no overlap was added.

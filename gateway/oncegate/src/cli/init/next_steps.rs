@@ -11,7 +11,7 @@ use oncegate_policy::definitions::{AuthMethod, KeyKind, TestRequest};
 use oncegate_policy::init::{FirstPolicy, Setup, needs_caller};
 use oncegate_policy::routes::{Guard, Mode, PolicySet, Route};
 use oncegate_rules::review::overlap_command;
-use oncegate_server::carry_over::Carried;
+use oncegate_server::overlaps::Carried;
 
 use crate::cli::{before_traffic, overlap, promise};
 

@@ -21,9 +21,9 @@ use crate::exchange::{
     DerivationSettings, callers_for_scope, callers_for_user, combines_credentials,
 };
 use crate::fleet::resolution::is_unreadable;
+use crate::generation::Generation;
 use crate::records::label::{self, Label};
 use crate::records::overload::ScopeDigest;
-use crate::rules::generation::Generation;
 
 /// The name shown for operations that no guarded route has any more. How their scope was made is no longer
 /// known.

@@ -7,8 +7,8 @@ use oncegate_admin_api::{CurrentProblem, Severity};
 
 use crate::base::clock::{self, format_time};
 use crate::exchange::gateway::Gateway;
-use crate::rules::generation::Generation;
-use crate::rules::overlap_watch::Dependents;
+use crate::generation::Generation;
+use crate::generation::overlap_watch::Dependents;
 
 pub(crate) fn all(_: &Gateway, generation: &Generation) -> Vec<CurrentProblem> {
     let watch = &generation.overlap_watch;

@@ -9,7 +9,7 @@ use oncegate_plugin_host::Warning;
 use crate::admin::level::with_receipts;
 use crate::base::clock;
 use crate::exchange::gateway::Gateway;
-use crate::rules::generation::Generation;
+use crate::generation::Generation;
 
 const FALLEN_BACK: &str = "This route has fallen back from exactly once to at most once: its upstream \
     returned a success, but did not confirm the receipt.";

@@ -17,7 +17,7 @@ use sha2::{Digest, Sha256};
 use tempfile::TempDir;
 
 use super::policy_file::{self, issuer_name};
-use crate::rules::generation::Generation;
+use crate::generation::Generation;
 
 pub(super) const PARTNERS: [&str; 2] = ["acme", "zenith"];
 pub(super) const ISSUERS: [Issuer; 2] = [Issuer::North, Issuer::South];

@@ -16,8 +16,8 @@ use crate::app::reload::{Cause, Reloader};
 use crate::exchange::gateway::Gateway;
 use crate::fleet::history::EarlierKeys;
 use crate::fleet::resolution::{Found, Resolver, resolve_many};
-use crate::rules::downloads::Downloads;
-use crate::rules::generation::Generation;
+use crate::generation::Generation;
+use crate::generation::downloads::Downloads;
 use crate::telemetry::audit::Author;
 
 pub(super) struct Node {

@@ -12,7 +12,7 @@ use super::steps::Random;
 use super::world::{End, Member, World};
 use crate::base::clock;
 use crate::fleet::history::writer::load;
-use crate::rules::carry_over::{Digests, carry_over, history_of_files};
+use crate::overlaps::{Digests, carry_over, history_of_files};
 
 /// How often the operator tries to find an edit that gives a valid policy.
 const EDITS_TRIED_MAX: usize = 20;

@@ -12,12 +12,12 @@ use http::header::CONTENT_ENCODING;
 use super::call;
 use super::early::{Unfinished, Verdict};
 use super::reader::{BodyReader, Stop};
+use crate::auth::{Authenticated, Tenant};
 use crate::base::pass_reason::PassReason;
 use crate::base::problem::Problem;
 use crate::exchange::authenticate::{Caller, count_refusal, plugins_read_principal};
 use crate::exchange::execution::stage::Routed;
 use crate::exchange::keys::identity::CallerDetails;
-use crate::rules::auth::{Authenticated, Tenant};
 
 /// The longest body that is searched for a key.
 const BODY_BYTES_MAX: usize = 64 << 10;

@@ -12,11 +12,11 @@ use oncegate_policy::routes::{Guard, KeyRule, Route, ScopeSource};
 use super::protocol::{Protocol, ProtocolPlugin};
 use super::reply::Reply;
 use super::telemetry::Telemetry;
+use crate::auth::challenge;
 use crate::base::problem::Problem;
 use crate::exchange::gateway::Gateway;
+use crate::generation::Generation;
 use crate::records::overload::content_bytes;
-use crate::rules::auth::challenge;
-use crate::rules::generation::Generation;
 use crate::telemetry::recording::PendingCapture;
 use crate::telemetry::traces::Trace;
 

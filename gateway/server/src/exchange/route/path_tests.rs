@@ -18,7 +18,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 
 use crate::exchange::exchange;
 use crate::exchange::gateway::Gateway;
-use crate::rules::generation::Generation;
+use crate::generation::Generation;
 
 /// Only paths below `/pay/` are guarded.
 const POLICY: &str = r#"

@@ -8,9 +8,9 @@ use oncegate_rules::stored::records_made::RecordsMade;
 use oncegate_store::Error;
 use oncegate_store::metadata_names::RECORDS_MADE_PREFIX;
 
+use crate::generation::record_watch::RecordWatch;
 use crate::records::metadata::update;
 use crate::records::metered::MeteredStore;
-use crate::rules::record_watch::RecordWatch;
 
 /// A missing or unreadable value counts as incomplete.
 pub(super) async fn load(store: &MeteredStore, set: &str) -> Result<RecordsMade, Error> {

@@ -17,9 +17,9 @@ use super::records_made;
 use super::tenants::TenantHistory;
 use crate::base::clock;
 use crate::fleet::handle::Handle;
+use crate::generation::Generation;
+use crate::generation::record_watch::RecordWatch;
 use crate::records::metered::MeteredStore;
-use crate::rules::generation::Generation;
-use crate::rules::record_watch::RecordWatch;
 
 pub(crate) const HISTORY_KEPT: Duration = Duration::from_secs(400 * DAY);
 /// Rule sets are kept this much longer than their records, to allow a return to them.

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use crate::base::fingerprint::secret_mark;
-use crate::rules::generation::Generation;
+use crate::generation::Generation;
 
 /// The setting that stands for everything that decides a route's identities and fingerprints.
 pub(super) const KEY_RULE: &str = "key rule";

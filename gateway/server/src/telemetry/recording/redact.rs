@@ -17,7 +17,7 @@ use sha2::{Digest, Sha256};
 
 use super::placeholders::Placeholders;
 use crate::base::json_text;
-use crate::rules::generation::Generation;
+use crate::generation::Generation;
 
 /// A name that contains one of these holds a secret: `X-Api-Key`, `access_token`, `passwordHash`.
 const WORDS: [&str; 14] = [

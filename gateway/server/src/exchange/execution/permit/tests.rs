@@ -14,8 +14,8 @@ use oncegate_store::{Clock, Fault, FaultPlan, FaultyStore, MemoryStore};
 
 use super::reservation::BACKOFF;
 use super::*;
+use crate::generation::Generation;
 use crate::records::intervention;
-use crate::rules::generation::Generation;
 
 const LEASE: Duration = Duration::from_secs(30);
 const IDENTITY: Identity = Identity([7; 32]);

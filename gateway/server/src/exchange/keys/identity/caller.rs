@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use oncegate_policy::routes::ScopeSource;
 
-use crate::rules::auth::identification::Denial;
-use crate::rules::auth::{Authenticated, Tenant};
+use crate::auth::identification::Denial;
+use crate::auth::{Authenticated, Tenant};
 
 /// What the authenticators of a route and of its overlaps have found.
 #[derive(Clone, Debug, Default)]

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use oncegate_plugin_host::{Plugin, Request, as_read_by_0_3, was_read_leniently};
 
-use crate::rules::generation::Generation;
+use crate::generation::Generation;
 
 /// The release whose derivation is used. A released derivation never changes: its records are in
 /// stores, and its gateways may share a store with this one.

@@ -17,8 +17,8 @@ use super::credential::ScopeBasis;
 use super::machine::guest_of;
 use super::placeholder;
 use super::scope::{FramedScope, UNUSABLE, scope_by_credentials, scope_of, scope_or_fallback};
+use crate::auth::Tenant;
 use crate::records::overload::{ScopeDigest, scope_digest};
-use crate::rules::auth::Tenant;
 
 /// The result of the plugin that found a key.
 #[derive(Clone)]

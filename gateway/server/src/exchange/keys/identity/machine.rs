@@ -18,7 +18,7 @@ use oncegate_policy::routes::{Guard, KeyRule, OldKeys, PolicySet};
 
 use super::compat::Compat;
 use super::scope::scope_of;
-use crate::rules::auth::{MACHINE_PREFIX, is_machine_with_subject};
+use crate::auth::{MACHINE_PREFIX, is_machine_with_subject};
 
 /// The guest's part of an identity. `None` unless the caller is a machine, and the rule lists other credentials.
 /// **This is a stored format.**

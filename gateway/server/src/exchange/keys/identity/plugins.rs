@@ -14,7 +14,7 @@ use super::submission::is_form_submission;
 use crate::base::pass_reason::PassReason;
 use crate::base::problem::Problem;
 use crate::exchange::request::context::Context;
-use crate::rules::generation::Generation;
+use crate::generation::Generation;
 
 /// Why a request has no key.
 #[derive(Clone, Debug)]

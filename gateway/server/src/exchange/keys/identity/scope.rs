@@ -14,8 +14,8 @@ use oncegate_policy::routes::{Guard, ScopeSource};
 use super::compat::Compat;
 use super::credential::{self, Credential, ScopeBasis};
 use super::placeholder::is_placeholder;
+use crate::auth::identification::is_sent;
 use crate::base::cookies;
-use crate::rules::auth::identification::is_sent;
 
 /// Completes the sentence "The request has no …" if its credential changes with each attempt.
 pub(super) const UNUSABLE: &str = "credential that stays the same on a retry";

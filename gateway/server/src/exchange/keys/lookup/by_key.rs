@@ -12,12 +12,12 @@ use oncegate_policy::routes::{Guard, KeyRule, OldKeys, Route, ScopeSource};
 
 use super::candidates::identities;
 use super::rule_output::{RuleOutput, Source};
+use crate::auth::MACHINE_PREFIX;
 use crate::base::clock;
 use crate::exchange::keys::identity::{
     Compat, DerivationSettings, PluginOutput, derivation_of, guest_of,
 };
 use crate::records::overload::ScopeDigest;
-use crate::rules::auth::MACHINE_PREFIX;
 
 /// The identities of a request with this key and scope value, the current one first. It assumes that the caller
 /// has no tenant, and that the route's plugins add nothing to the scope. The error completes the sentence "The

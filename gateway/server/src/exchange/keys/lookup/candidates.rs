@@ -28,7 +28,7 @@ use crate::exchange::keys::identity::{
     Compat, DerivationError, DerivationSettings, NoKey, PluginOutput, compared_parts, derivation_of,
 };
 use crate::exchange::request::context::Context;
-use crate::rules::generation::FormerSecret;
+use crate::generation::FormerSecret;
 
 /// The identities of a request, before the store is asked.
 #[expect(clippy::large_enum_variant, reason = "the usual request allocates nothing for its plan")]

@@ -22,9 +22,9 @@ use oncegate_policy::definitions::AuthMethod;
 use oncegate_policy::routes::{OldKeys, ScopeSource};
 
 use super::rule_output::{RuleOutput, Source};
+use crate::auth::identification::{has_unlisted, is_sent};
 use crate::exchange::keys::identity::{CallerDetails, CredentialRole, PluginOutput};
 use crate::exchange::request::context::Context;
-use crate::rules::auth::identification::{has_unlisted, is_sent};
 
 /// Whether the request also reserves the record of its credential, so that [`add`] may add an output.
 pub(super) fn are_held(caller: &CallerDetails) -> bool {

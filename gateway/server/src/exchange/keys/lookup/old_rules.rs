@@ -30,9 +30,9 @@ use crate::base::fingerprint::{LargeValues, fingerprint_of};
 use crate::exchange::keys::identity::{DerivationSettings, append_account};
 use crate::exchange::request::context::Context;
 use crate::fleet::history::tenants::Records;
+use crate::generation::digests::{ShortDigest, ShortHasher};
 use crate::records::label::Label;
 use crate::records::provenance::{Provenance, Reading};
-use crate::rules::digests::{ShortDigest, ShortHasher};
 
 /// The longest time for which a record is kept for the sake of its receipt.
 const KEPT_FOR_RECEIPT_MAX: Duration = Duration::from_secs(30 * 24 * 60 * 60);

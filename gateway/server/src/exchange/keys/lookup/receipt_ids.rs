@@ -18,7 +18,7 @@ use crate::exchange::keys::identity::{
     Compat, DerivationSettings, PluginOutput, compared_parts, derivation_of,
 };
 use crate::exchange::request::context::Context;
-use crate::rules::generation::FormerSecret;
+use crate::generation::FormerSecret;
 
 /// A receipt's id is computed as in 0.6.0, because upstreams keep the receipts of every release.
 const RELEASE_OF_IDS: Compat = Compat::WITH_MERGED_GUESTS;

@@ -16,10 +16,10 @@
 use oncegate_policy::routes::KeyRule;
 
 use super::rule_output::{RuleOutput, Source};
+use crate::auth::Tenant;
 use crate::exchange::keys::identity::PluginOutput;
 use crate::exchange::request::context::Context;
 use crate::fleet::history::tenants::Records;
-use crate::rules::auth::Tenant;
 
 /// Gives the outputs of one rule their tenant, and adds those of the earlier settings.
 pub(super) fn apply<'a>(

@@ -29,7 +29,7 @@ use crate::exchange::gateway::Gateway;
 use crate::exchange::keys::identity::Compat;
 use crate::exchange::request::telemetry::Telemetry;
 use crate::exchange::reserve::{ReserveError, ReserveOutcome, reserve_all};
-use crate::rules::generation::Generation;
+use crate::generation::Generation;
 
 const PLUGINS: &str = r#"
 [upstream.api]

@@ -29,6 +29,7 @@ use serde_json::Value;
 use super::plan::{Access, PlannedRecord, Role};
 use super::releases::ReleaseDerivation;
 use super::rule_output::RuleOutput;
+use crate::auth::{Tenant, unverified_claims};
 use crate::base::fingerprint::{FINGERPRINT_PLAIN, LargeValues, fingerprint_of};
 use crate::base::key_shape::is_random;
 use crate::base::owner::TokenSuffix;
@@ -39,7 +40,6 @@ use crate::exchange::keys::identity::{
 };
 use crate::exchange::request::context::Context;
 use crate::records::overload::{ScopeDigest, scope_digest};
-use crate::rules::auth::{Tenant, unverified_claims};
 
 /// The recipes for webhooks and queues forward their key in this header.
 const DELIVERY_KEY: &str = "delivery-key";

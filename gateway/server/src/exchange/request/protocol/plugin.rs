@@ -26,8 +26,8 @@ use crate::base::framing::text::Splitter;
 use crate::base::framing::{Break, Framing, is_compressed};
 use crate::base::problem::Problem;
 use crate::exchange::gateway::Gateway;
+use crate::generation::Generation;
 use crate::records::overload::{Charge, content_bytes};
-use crate::rules::generation::Generation;
 
 /// The largest message that is adapted: the highest `max_answer`. A stored response may be from a policy
 /// with a higher limit than today's.

@@ -17,7 +17,7 @@ use oncegate_plugin_host::{Decision, FailedCall, Health, Request};
 use oncegate_policy::routes::{Guard, MatchedRoute, ScopeSource};
 use tokio::time::Instant;
 
-use super::generation::Generation;
+use super::Generation;
 
 /// How long a new generation is watched at least.
 const WATCH_FOR: Duration = Duration::from_secs(60);

@@ -29,7 +29,7 @@ use oncegate_rules::policy::{KeySettings, Policy};
 use oncegate_rules::review::{review_guards, rules_of_shadow_mode, without_successor};
 use oncegate_rules::rule::{Callers, Part, Rule};
 
-pub use self::components::{BUILDS_FOLDER, Digests, name_with_digest, outdated_pins};
+pub use self::components::{BUILDS_FOLDER, Digests, outdated_pins};
 use self::redefine::{NAME_THE_FILE, Redefinitions};
 use self::table::OverlapTable;
 use crate::base::clock::format_time;

@@ -18,13 +18,12 @@ use oncegate_policy::loading::LoadedConfig;
 use oncegate_policy::routes::PolicySet;
 use sha2::{Digest, Sha256};
 
-use crate::rules::downloads::Downloads;
+use crate::generation::downloads::Downloads;
+use crate::generation::kept_components::digest_suffix;
 
 /// The directory beside a component in which `oncegate plugin build` keeps its builds.
 pub const BUILDS_FOLDER: &str = ".builds";
 
-/// How many digits of a digest a file name has.
-const NAME_DIGITS: usize = 16;
 /// How many files of one directory are compared with an old component, besides those that are named after it.
 const CANDIDATES_MAX: usize = 100;
 
@@ -75,19 +74,6 @@ pub fn outdated_pins(policy: &PolicySet) -> Vec<String> {
         ))
     };
     policy.plugins.values().filter_map(warning).collect()
-}
-
-/// The name of a copy of `file`, such as `order-key-9f86d081884c7d65.wasm`.
-pub fn name_with_digest(file: &Path, digest: &str) -> PathBuf {
-    let stem = file.file_stem().unwrap_or_default().to_string_lossy();
-    let suffix = digest_suffix(digest);
-    let mut name = PathBuf::from(format!("{}{suffix}", stem.trim_end_matches(&suffix)));
-    name.add_extension(file.extension().unwrap_or_default());
-    name
-}
-
-fn digest_suffix(digest: &str) -> String {
-    format!("-{}", digest.get(..NAME_DIGITS).unwrap_or(digest))
 }
 
 /// Finds a file whose digest begins with `digits`. It tries the paths in `places`, and then the components in their

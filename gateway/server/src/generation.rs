@@ -1,5 +1,18 @@
-//! A generation: one validated set of policies and plugins. A request keeps its generation until it
-//! ends, also across a reload.
+//! A *generation* is one validated set of policies, with their plugins and authenticators. A hot reload replaces one
+//! generation with another, and a request keeps its generation until it ends.
+//!
+//! The crate `oncegate-rules` decides what such a change means for existing keys. Nothing here uses the store
+//! or the metrics.
+
+pub(crate) mod digests;
+pub(crate) mod downloads;
+pub(crate) mod frozen;
+pub(crate) mod kept_components;
+pub(crate) mod new_auths;
+pub(crate) mod overlap_watch;
+pub(crate) mod plugins;
+pub(crate) mod record_watch;
+pub(crate) mod rollback_watch;
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
@@ -21,15 +34,15 @@ use oncegate_rules::rule::{Form, Rule};
 use oncegate_rules::stored::policy_history::Usage;
 use oncegate_rules::stored::{Epoch, RuleSet};
 
-use super::auth::Authenticator;
-use super::auth::webhook::Verifier;
-use super::digests::PolicyDigests;
-use super::downloads::Downloads;
-use super::frozen::{self, FrozenPlugins};
-use super::kept_components::KeptComponents;
-use super::new_auths::NewAuths;
-use super::overlap_watch::OverlapWatch;
-use super::record_watch::RecordWatch;
+use self::digests::PolicyDigests;
+use self::downloads::Downloads;
+use self::frozen::FrozenPlugins;
+use self::kept_components::KeptComponents;
+use self::new_auths::NewAuths;
+use self::overlap_watch::OverlapWatch;
+use self::record_watch::RecordWatch;
+use crate::auth::Authenticator;
+use crate::auth::webhook::Verifier;
 use crate::base::blocking_pool::read_file;
 use crate::base::clock;
 use crate::base::fingerprint::secret_mark;

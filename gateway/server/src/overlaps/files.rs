@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::components::{digest_of_file, name_with_digest};
+use super::components::digest_of_file;
+use crate::generation::kept_components::name_with_digest;
 
 /// The planned copies: the source of each, by the path of the copy.
 #[derive(Default)]

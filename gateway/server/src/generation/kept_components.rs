@@ -17,8 +17,6 @@ use oncegate_policy::process::Settings;
 use oncegate_policy::routes::{PolicySet, longest_record_lifetime};
 use oncegate_registry::user_cache_directory;
 
-use super::carry_over::name_with_digest;
-
 /// How often a running gateway extends the time of its copies.
 pub(crate) const KEEP_EVERY: Duration = Duration::from_secs(3600);
 /// All copies together. A Python plugin has about 20 MB.
@@ -28,6 +26,8 @@ const DIRECTORY: &str = "components";
 const OF_SERVICE: &str = "/var/cache/oncegate/components";
 /// The prefix of a file that is being written.
 const DRAFT: &str = ".draft-";
+/// How many digits of a digest a file name has.
+const NAME_DIGITS: usize = 16;
 
 /// The component files of one generation.
 #[derive(Clone)]
@@ -132,6 +132,19 @@ fn evict(directory: &Path, now: SystemTime, bytes_max: u64) {
 fn is_copy(name: &str) -> bool {
     let digits = name.strip_suffix(".wasm").and_then(|stem| Some(stem.rsplit_once('-')?.1));
     digits.is_some_and(|digits| digits.len() == 16 && oncegate_core::unhex(digits).is_some())
+}
+
+/// The name of a copy of `file`, such as `order-key-9f86d081884c7d65.wasm`.
+pub fn name_with_digest(file: &Path, digest: &str) -> PathBuf {
+    let stem = file.file_stem().unwrap_or_default().to_string_lossy();
+    let suffix = digest_suffix(digest);
+    let mut name = PathBuf::from(format!("{}{suffix}", stem.trim_end_matches(&suffix)));
+    name.add_extension(file.extension().unwrap_or_default());
+    name
+}
+
+pub(crate) fn digest_suffix(digest: &str) -> String {
+    format!("-{}", digest.get(..NAME_DIGITS).unwrap_or(digest))
 }
 
 #[cfg(test)]
