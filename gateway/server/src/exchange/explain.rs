@@ -17,7 +17,7 @@ use oncegate_rules::stored::{Epoch, describe_scope};
 
 use super::body::view_of;
 use super::keys::identity::{
-    Compat, Derivation, DerivationSettings, NoKey, PluginCall, PluginOutput, compared_parts,
+    Derivation, DerivationSettings, KeyFormat, NoKey, PluginCall, PluginOutput, compared_parts,
     derivation_of, run_plugins,
 };
 use super::request::target::{check_derived_key, filed_path, find_route};
@@ -152,7 +152,7 @@ pub async fn explain(
     };
     let rule = route.key_rule().expect("the route is guarded");
     let output =
-        run_plugins(generation, guard, rule, &Arc::new(view), Compat::Current, observe).await;
+        run_plugins(generation, guard, rule, &Arc::new(view), KeyFormat::Current, observe).await;
     explanation.ending = match output {
         Ok(output) => {
             if output.is_derived() {
@@ -269,7 +269,7 @@ fn track(
     let Some(rule) = route.key_rule() else {
         return KeyResult::Untracked("not guarded".to_owned());
     };
-    let derivation = match derivation_of(settings, rule, output, Compat::Current) {
+    let derivation = match derivation_of(settings, rule, output, KeyFormat::Current) {
         Ok(derivation) => derivation,
         Err(why) if why.lacks_scope() && guard.forwards_without_scope() => {
             let field = if guard.missing_scope.is_some() { "missing_scope" } else { "missing_key" };
@@ -284,7 +284,7 @@ fn track(
     };
     let Derivation { key, identity, .. } = derivation;
     let comparison = rule.fingerprint;
-    let parts = match compared_parts(comparison, output, guard.max_body, Compat::Current) {
+    let parts = match compared_parts(comparison, output, guard.max_body, KeyFormat::Current) {
         Ok(parts) => parts,
         Err(why) => return KeyResult::Untracked(format!("a part does not resolve: {why}")),
     };

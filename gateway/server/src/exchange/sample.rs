@@ -12,7 +12,7 @@ use oncegate_policy::routes::{Guard, KeyRule, PolicySet, Route, ScopeSource};
 
 use super::body::view_of;
 use super::keys::identity::{
-    Compat, DerivationSettings, NoKey, PluginLookup, derivation_of, run_plugins, sample_caller,
+    DerivationSettings, KeyFormat, NoKey, PluginLookup, derivation_of, run_plugins, sample_caller,
     sample_fingerprint,
 };
 use super::request::target::{check_derived_key, find_route};
@@ -63,7 +63,7 @@ impl PluginLookup for SamplePolicy<'_> {
         self.policy
     }
 
-    fn plugin_of(&self, name: &str, _: Compat) -> Option<&Arc<Plugin>> {
+    fn plugin_of(&self, name: &str, _: KeyFormat) -> Option<&Arc<Plugin>> {
         self.plugins.get(name)
     }
 }
@@ -94,7 +94,8 @@ impl SamplePolicy<'_> {
         let loaded: Vec<String> = wanted.clone().take_while(is_loaded).cloned().collect();
         let next = wanted.clone().nth(loaded.len());
         let rule = KeyRule { plugins: &loaded, ..rule };
-        let output = run_plugins(self, guard, rule, &Arc::new(view), Compat::Current, |_| {}).await;
+        let output =
+            run_plugins(self, guard, rule, &Arc::new(view), KeyFormat::Current, |_| {}).await;
         let output = output.map_err(|why| match (why, next) {
             (NoKey::Rejected(problem) | NoKey::Failed(problem), _) => refused(problem),
             (NoKey::Refused(_) | NoKey::Unprotected(_), Some(next)) => {
@@ -109,7 +110,7 @@ impl SamplePolicy<'_> {
         }
 
         let settings = DerivationSettings { namespace: "", policy: self.policy, secret: None };
-        let derivation = derivation_of(settings, rule, &output, Compat::Current)
+        let derivation = derivation_of(settings, rule, &output, KeyFormat::Current)
             .map_err(|why| no_key(&format!("cannot use it: {why}")))?;
         let fingerprint = sample_fingerprint(Some(guard), output.tracking, output.view)
             .ok_or_else(|| no_key("cannot make its fingerprint"))?;

@@ -21,7 +21,8 @@ use crate::base::pass_reason::PassReason;
 use crate::base::problem::Problem;
 use crate::exchange::authenticate::Caller;
 use crate::exchange::keys::identity::{
-    Compat, NoKey, PluginCall, PluginOutput, is_read, lacks_scope, run_plugins, scope_or_fallback,
+    KeyFormat, NoKey, PluginCall, PluginOutput, is_read, lacks_scope, run_plugins,
+    scope_or_fallback,
 };
 use crate::exchange::keys::lookup::view_under;
 use crate::exchange::request::context::Context;
@@ -96,7 +97,7 @@ impl Unfinished<'_> {
         // Check as 0.1.0 did. A credential that is refused today may have a record of 0.1.0, and
         // finding that needs the body.
         let scope =
-            scope_or_fallback(guard, &guard.scope, &output.view, Compat::WITH_WHOLE_CREDENTIALS);
+            scope_or_fallback(guard, &guard.scope, &output.view, KeyFormat::WholeCredential);
         scope.map(drop).map_err(Problem::ScopeMissing)
     }
 
@@ -130,8 +131,8 @@ impl Unfinished<'_> {
         for old in [None].into_iter().chain(old) {
             let rule = old.map_or(context.rule(), OldKeys::rule);
             let is_frozen = |name: &String| context.generation.frozen_plugin(name).is_some();
-            let frozen = rule.plugins.iter().any(is_frozen).then_some(Compat::WITH_FROZEN_PLUGINS);
-            for release in [Compat::Current].into_iter().chain(frozen) {
+            let frozen = rule.plugins.iter().any(is_frozen).then_some(KeyFormat::V0_1);
+            for format in [KeyFormat::Current].into_iter().chain(frozen) {
                 let operation = context.operation().as_str();
                 let params = self.params.to_vec();
                 let principal = caller.principal.clone();
@@ -146,11 +147,11 @@ impl Unfinished<'_> {
                     let old = old.cloned();
                     let running = move |context: Context, view: Arc<plugin_host::Request>| async move {
                         let rule = old.as_ref().map_or(context.rule(), OldKeys::rule);
-                        run(&context, rule, view, release, true).await
+                        run(&context, rule, view, format, true).await
                     };
                     context.read_on_pool(&view, running).await
                 } else {
-                    run(context, rule, view, release, body.is_some()).await
+                    run(context, rule, view, format, body.is_some()).await
                 };
                 match found {
                     key @ Verdict::Key(_) if verdict.is_none() => return key,
@@ -174,7 +175,7 @@ async fn run(
     context: &Context,
     rule: KeyRule<'_>,
     view: Arc<plugin_host::Request>,
-    release: Compat,
+    format: KeyFormat,
     has_body: bool,
 ) -> Verdict {
     let generation = &context.generation;
@@ -194,7 +195,7 @@ async fn run(
             context.record_attributes(plugin, &[("bypass".to_owned(), why.clone())]);
         }
     };
-    match run_plugins(&**generation, context.guard(), rule, &view, release, observe).await {
+    match run_plugins(&**generation, context.guard(), rule, &view, format, observe).await {
         _ if is_undecided => Verdict::Undecided,
         Ok(output) => Verdict::Key(Box::new(output)),
         Err(NoKey::Rejected(problem) | NoKey::Refused(problem)) => Verdict::Refused(problem),

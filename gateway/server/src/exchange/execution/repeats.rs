@@ -26,7 +26,7 @@ use super::stage::Keyed;
 use crate::base::pass_reason::PassReason;
 use crate::base::problem::Unproven;
 use crate::base::{clock, owner};
-use crate::exchange::keys::identity::{Compat, guest_of, scope_or_fallback};
+use crate::exchange::keys::identity::{KeyFormat, guest_of, scope_or_fallback};
 use crate::exchange::keys::lookup::conflict::Action;
 use crate::exchange::keys::lookup::{Access, lasting_caller};
 use crate::exchange::request::context::Context;
@@ -209,7 +209,7 @@ pub(crate) fn counts_unprotected(context: &Context, why: PassReason) -> bool {
 /// Notes that the caller of `view` sends a write that has no record.
 pub(crate) async fn note_unprotected(context: &Context, view: &plugin_host::Request) {
     let guard = context.guard();
-    if let Ok(scope) = scope_or_fallback(guard, &guard.scope, view, Compat::Current) {
+    if let Ok(scope) = scope_or_fallback(guard, &guard.scope, view, KeyFormat::Current) {
         let name = name(context, &scope_digest(&scope.framed, &Default::default()), view);
         let recalled = read(context, name).await;
         if recalled.seen.has_unfollowed() {

@@ -7,10 +7,10 @@
 //! code, so they always agree with the request path.
 
 mod caller;
-mod compat;
 mod credential;
 mod derivation;
 mod fingerprint_parts;
+mod format;
 mod machine;
 mod media_type;
 mod placeholder;
@@ -23,12 +23,12 @@ mod submission;
 mod tests;
 
 pub(crate) use self::caller::{CallerDetails, CredentialRole};
-pub(crate) use self::compat::Compat;
 pub(crate) use self::credential::ScopeBasis;
 pub(crate) use self::derivation::{
     Derivation, DerivationError, DerivationSettings, PluginOutput, derivation_of, identity_of,
 };
 pub(crate) use self::fingerprint_parts::{append_account, compared_parts};
+pub(crate) use self::format::KeyFormat;
 pub(crate) use self::machine::guest_of;
 pub(crate) use self::plugins::{
     NoKey, PluginCall, PluginLookup, fails_every_time, is_transient, run_plugins,

@@ -10,11 +10,11 @@
 //! | what differs | when | listed in |
 //! |---|---|---|
 //! | the route's key rule | during each `overlap` | [`outputs`] |
-//! | the plugins' output | a plugin names an earlier one, has got an [`optional_scope`], or a release had another | [`outputs`], [`earlier_releases`] |
+//! | the plugins' output | a plugin names an earlier one, has got an [`optional_scope`], or a release had another | [`outputs`], [`old_records`] |
 //! | the caller's tenant | the authenticator had fewer entries in `tenant` | [`tenants`] |
 //! | whether the caller was identified | an authenticator has `scope_fallback` | [`credentials`] |
 //! | the secret | `secrets.fingerprint_former` is set | [`candidates`] |
-//! | the release that read the request | always | [`releases`] |
+//! | the format of the identity | always | [`formats`] |
 //! | a trailing slash in the path | one route matches both paths | here |
 //!
 //! Each combination gives an identity and a fingerprint, and has one of three strategies:
@@ -34,16 +34,15 @@ mod by_key;
 mod candidates;
 pub(crate) mod conflict;
 mod credentials;
-mod earlier_releases;
+mod formats;
 mod found_by;
 mod guests;
-mod misfiled;
+mod old_records;
 pub(crate) mod old_rules;
 mod optional_scope;
 mod outputs;
 mod plan;
 mod receipt_ids;
-mod releases;
 mod rule_output;
 mod tenants;
 #[cfg(test)]
@@ -160,7 +159,7 @@ async fn look_first(context: &Context, mut candidates: Candidates) -> Result<Pla
     let mut remaining = Vec::new();
     let mut is_without_store = false;
     for mut candidate in std::mem::take(&mut candidates.list) {
-        let releases::Strategy::LookFirst(filter) = candidate.strategy else {
+        let formats::Strategy::LookFirst(filter) = candidate.strategy else {
             remaining.push(candidate);
             continue;
         };
@@ -170,7 +169,7 @@ async fn look_first(context: &Context, mut candidates: Candidates) -> Result<Pla
         match context.gateway.store.peek(&candidate.planned.identity).await {
             Ok(Some(record)) if filter.admits(&record, context.guard(), context.operation()) => {
                 if filter.yields_to_own_record() {
-                    candidate.strategy = releases::Strategy::Reserve;
+                    candidate.strategy = formats::Strategy::Reserve;
                 }
                 remaining.push(candidate);
             }

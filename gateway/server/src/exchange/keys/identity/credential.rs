@@ -7,7 +7,7 @@
 
 use http::{HeaderMap, HeaderName, HeaderValue};
 
-use super::compat::Compat;
+use super::format::KeyFormat;
 
 /// AWS sends this with temporary keys. It is valid as long as they are.
 const SESSION_TOKEN: HeaderName = HeaderName::from_static("x-amz-security-token");
@@ -47,9 +47,9 @@ pub(super) fn read(
     name: &str,
     value: &HeaderValue,
     headers: &HeaderMap,
-    release: Compat,
+    format: KeyFormat,
 ) -> Credential {
-    if release == Compat::WITH_WHOLE_CREDENTIALS {
+    if format == KeyFormat::WholeCredential {
         return Credential::Constant;
     }
     let is_authorization = name.ends_with("authorization");
@@ -65,13 +65,13 @@ pub(super) fn read(
         "x-wsse" => stable_parameters(text, &["username"], &[]),
         // A DPoP proof is valid for one request.
         "dpop" => Credential::Changing,
-        _ => authorization(text, headers, release),
+        _ => authorization(text, headers, format),
     }
 }
 
 /// Returns `Changing`, which refuses the request, only if the credential clearly changes each time.
 /// Any other unknown format is used whole.
-fn authorization(text: &str, headers: &HeaderMap, release: Compat) -> Credential {
+fn authorization(text: &str, headers: &HeaderMap, format: KeyFormat) -> Credential {
     let (scheme, rest) = text.trim().split_once([' ', '\t']).unwrap_or((text, ""));
     let scheme = scheme.to_ascii_lowercase();
     match scheme.as_str() {
@@ -82,7 +82,7 @@ fn authorization(text: &str, headers: &HeaderMap, release: Compat) -> Credential
         "digest" if has(rest, "username*") => stable_parameters(rest, &["username*"], &["realm"]),
         "digest" => stable_parameters(rest, &["username"], &["realm"]),
         // OAuth 1 (RFC 5849). Some services accept OAuth 2 tokens under the same scheme.
-        "oauth" if has(rest, "oauth_nonce") || has(rest, "oauth_timestamp") => oauth(rest, release),
+        "oauth" if has(rest, "oauth_nonce") || has(rest, "oauth_timestamp") => oauth(rest, format),
         "hawk" | "mac" => stable_parameters(rest, &["id"], &[]),
         "signature" => stable_parameters(rest, &["keyid"], &[]),
         // AWS before version 4, Google's copy of it, and Azure Storage: `NAME:SIGNATURE`.
@@ -98,7 +98,7 @@ fn authorization(text: &str, headers: &HeaderMap, release: Compat) -> Credential
         // AWS Signature Version 4 and 4a, Google Cloud Storage, Azure, and schemes that copy them.
         _ if ["hmac-", "ecdsa-", "rsa-"].iter().any(|kind| scheme.contains(kind)) => {
             match has(rest, "credential") || has_any(rest, &SIGNATURES) {
-                true => signed_by_key(rest, headers, release),
+                true => signed_by_key(rest, headers, format),
                 false => Credential::MaybeSigned,
             }
         }
@@ -111,9 +111,9 @@ fn authorization(text: &str, headers: &HeaderMap, release: Compat) -> Credential
 }
 
 /// With the method `PLAINTEXT` the signature is the secret itself, and the same in every request.
-fn oauth(rest: &str, release: Compat) -> Credential {
+fn oauth(rest: &str, format: KeyFormat) -> Credential {
     let is_plain = |method: &str| method.eq_ignore_ascii_case("plaintext");
-    let has_secret = matches!(release, Compat::V0_6 | Compat::Current)
+    let has_secret = matches!(format, KeyFormat::ReceiptId | KeyFormat::Current)
         && values(rest, "oauth_signature_method").any(is_plain)
         && values(rest, "oauth_signature").any(|secret| !secret.is_empty());
     if !has_secret {
@@ -126,7 +126,7 @@ fn oauth(rest: &str, release: Compat) -> Credential {
 }
 
 /// Extracts KEY from `Credential=KEY/DATE/REGION/SERVICE/…` or `Credential=KEY`.
-fn signed_by_key(rest: &str, headers: &HeaderMap, release: Compat) -> Credential {
+fn signed_by_key(rest: &str, headers: &HeaderMap, format: KeyFormat) -> Credential {
     let mut credentials = values(rest, "credential");
     let (Some(value), None) = (credentials.next(), credentials.next()) else {
         return Credential::Changing;
@@ -137,7 +137,7 @@ fn signed_by_key(rest: &str, headers: &HeaderMap, release: Compat) -> Credential
     }
     let (name, basis) = match name_before_date(rest).filter(|name| name.starts_with(first_segment))
     {
-        _ if release == Compat::WITH_CUT_KEY_NAMES => (first_segment, ScopeBasis::Name),
+        _ if format == KeyFormat::CutKeyName => (first_segment, ScopeBasis::Name),
         Some(name) => (name, ScopeBasis::Name),
         None if value == first_segment => (value, ScopeBasis::Name),
         None => (value, ScopeBasis::UncertainName),
@@ -213,7 +213,7 @@ mod tests {
 
     fn read_as(name: &str, text: &str) -> Credential {
         let value = HeaderValue::from_str(text).expect("a value");
-        read(name, &value, &HeaderMap::new(), Compat::Current)
+        read(name, &value, &HeaderMap::new(), KeyFormat::Current)
     }
 
     /// `expected` are the stable parts, as `name=value`.
@@ -290,7 +290,7 @@ mod tests {
         let session = ("session", b"secret".to_vec());
         let parts = vec![("credential", b"ASIAEXAMPLE".to_vec()), session];
         assert_eq!(
-            read("authorization", &value, &all, Compat::Current),
+            read("authorization", &value, &all, KeyFormat::Current),
             Credential::Stable(parts, ScopeBasis::Name)
         );
     }
@@ -382,7 +382,7 @@ mod tests {
             b"SharedKey a:b".into(),
         ])) {
             let Ok(value) = HeaderValue::from_bytes(&line) else { return Ok(()) };
-            if let Credential::Stable(parts, _) = read("authorization", &value, &HeaderMap::new(), Compat::Current) {
+            if let Credential::Stable(parts, _) = read("authorization", &value, &HeaderMap::new(), KeyFormat::Current) {
                 prop_assert!(!parts.is_empty());
                 for (_, part) in parts {
                     prop_assert!(line.windows(part.len().max(1)).any(|there| there == part));

@@ -12,8 +12,8 @@ use oncegate_policy::definitions::KeyKind;
 use oncegate_policy::routes::{KeyRule, PolicySet};
 use sha2::{Digest, Sha256};
 
-use super::compat::Compat;
 use super::credential::ScopeBasis;
+use super::format::KeyFormat;
 use super::machine::guest_of;
 use super::placeholder;
 use super::scope::{FramedScope, UNUSABLE, scope_by_credentials, scope_of, scope_or_fallback};
@@ -71,7 +71,7 @@ impl PluginOutput {
         rule: KeyRule<'_>,
     ) -> Result<(FramedScope, Entries), DerivationError> {
         let narrowed = Entries::of(&self.tracking.scope, &self.view)?;
-        Ok((scope_under(settings.policy, rule, &self.view, Compat::Current)?, narrowed))
+        Ok((scope_under(settings.policy, rule, &self.view, KeyFormat::Current)?, narrowed))
     }
 
     /// See [`guest_of`].
@@ -96,12 +96,12 @@ pub(crate) struct Derivation {
     pub(crate) may_have_jwt: bool,
     /// The client sent a key in the format of a derived key. It gets a separate identity.
     pub(crate) imitates_derived: bool,
-    /// Whether release 0.1.0 may give another identity.
-    pub(crate) differs_in_0_1: bool,
-    /// Whether release 0.2.0 gives another identity.
-    pub(crate) differs_in_0_2: bool,
-    /// Whether release 0.6.0 gives another identity.
-    pub(crate) differs_in_0_6: bool,
+    /// Whether [`KeyFormat::WholeCredential`] may give another identity.
+    pub(crate) differs_with_whole_credential: bool,
+    /// Whether [`KeyFormat::CutKeyName`] gives another identity.
+    pub(crate) differs_with_cut_key_name: bool,
+    /// Whether [`KeyFormat::ReceiptId`] gives another identity.
+    pub(crate) differs_from_receipt_id: bool,
 }
 
 /// Why a plugin's output gives no identity.
@@ -132,14 +132,14 @@ pub(crate) struct DerivationSettings<'a> {
     pub(crate) secret: Option<&'a [u8]>,
 }
 
-/// Derives the key and identity by `rule`, as `release` does.
+/// Derives the key and identity by `rule`, in this `format`.
 pub(crate) fn derivation_of(
     settings: DerivationSettings<'_>,
     rule: KeyRule<'_>,
     output: &PluginOutput,
-    release: Compat,
+    format: KeyFormat,
 ) -> Result<Derivation, DerivationError> {
-    let compressed = release.reads_body_as_sent().then(|| output.view.as_sent()).flatten();
+    let compressed = format.reads_body_as_sent().then(|| output.view.as_sent()).flatten();
     let view = compressed.as_ref().unwrap_or(&output.view);
     let key = match &output.tracking.key {
         KeySource::Client(key) => key.clone(),
@@ -147,17 +147,16 @@ pub(crate) fn derivation_of(
     };
     // A plugin's parts narrow the route's scope and never replace it.
     let narrowed = Entries::of(&output.tracking.scope, view)?;
-    let scope = scope_under(settings.policy, rule, view, release)?;
-    // Visitors who send a placeholder such as `Bearer null` would share records. This applies to every release,
+    let scope = scope_under(settings.policy, rule, view, format)?;
+    // Visitors who send a placeholder such as `Bearer null` would share records. This applies to every format,
     // because an earlier record may be another visitor's too.
     if scope.is_placeholder && output.is_by_content(settings.policy, rule) {
         return Err(DerivationError::NoScope(placeholder::MISSING.to_owned()));
     }
-    let guest =
-        output.guest(settings.policy, rule).filter(|_| release != Compat::WITH_MERGED_GUESTS);
+    let guest = output.guest(settings.policy, rule).filter(|_| format != KeyFormat::ReceiptId);
     // This digest leaves out tenant and guest, so that an erasure and a quota reach all records of a user.
     let caller_digest = scope_digest(&scope.framed, &narrowed);
-    let imitates_derived = release.separates_sent_keys()
+    let imitates_derived = format.separates_sent_keys()
         && !output.is_derived()
         && has_derived_form(&key)
         && may_derive(settings.policy, rule.plugins);
@@ -181,9 +180,11 @@ pub(crate) fn derivation_of(
         is_placeholder: scope.is_placeholder,
         may_have_jwt: scope.may_have_jwt,
         imitates_derived,
-        differs_in_0_1: scope.differs_in_0_1 || imitates_derived || is_decompressed,
-        differs_in_0_2: scope.differs_in_0_2,
-        differs_in_0_6: guest.is_some(),
+        differs_with_whole_credential: scope.differs_with_whole_credential
+            || imitates_derived
+            || is_decompressed,
+        differs_with_cut_key_name: scope.differs_with_cut_key_name,
+        differs_from_receipt_id: guest.is_some(),
     })
 }
 
@@ -192,14 +193,14 @@ fn scope_under(
     policy: &PolicySet,
     rule: KeyRule<'_>,
     view: &plugin_host::Request,
-    release: Compat,
+    format: KeyFormat,
 ) -> Result<FramedScope, DerivationError> {
-    let scope = scope_of(rule.scope, view, release).or_else(|missing| {
+    let scope = scope_of(rule.scope, view, format).or_else(|missing| {
         if let Some(old) = rule.old {
-            return scope_by_credentials(old.fallback(), rule.scope, view, release);
+            return scope_by_credentials(old.fallback(), rule.scope, view, format);
         }
         let guard = policy.guard_of(rule.operation).ok_or(missing)?;
-        scope_or_fallback(guard, rule.scope, view, release)
+        scope_or_fallback(guard, rule.scope, view, format)
     });
     scope.map_err(DerivationError::NoScope)
 }

@@ -15,20 +15,20 @@ use oncegate_plugin_host::{
 use oncegate_policy::routes::{BodyComparison, FingerprintRule};
 use oncegate_policy::values::JsonPointer;
 
-use super::compat::Compat;
 use super::derivation::PluginOutput;
+use super::format::KeyFormat;
 use super::media_type::{Format, is_plain_form};
 use crate::base::key_shape::is_random;
 
-/// The parts from which `release` makes the fingerprint. A compressed body is compared by its
+/// The parts from which `format` makes the fingerprint. A compressed body is compared by its
 /// content if that has at most `limit` bytes.
 pub(crate) fn compared_parts(
     rule: &FingerprintRule,
     output: &PluginOutput,
     limit: usize,
-    release: Compat,
+    format: KeyFormat,
 ) -> Result<Entries, PartError> {
-    let mut entries = request_parts(rule, output, limit, release)?;
+    let mut entries = request_parts(rule, output, limit, format)?;
     if rule.accounts {
         append_account(&mut entries, output)?;
     }
@@ -55,10 +55,10 @@ fn request_parts(
     rule: &FingerprintRule,
     output: &PluginOutput,
     limit: usize,
-    release: Compat,
+    format: KeyFormat,
 ) -> Result<Entries, PartError> {
     let PluginOutput { tracking, view, .. } = output;
-    let compressed = release.reads_body_as_sent().then(|| view.as_sent()).flatten();
+    let compressed = format.reads_body_as_sent().then(|| view.as_sent()).flatten();
     let view = compressed.as_ref().unwrap_or(view);
     if !tracking.fingerprint.is_empty() {
         let strict = strict_view(output, &tracking.fingerprint, view);
@@ -71,7 +71,7 @@ fn request_parts(
         // No earlier release has this mode, so all identities get the same fingerprint.
         BodyComparison::MediaType { ignore } => return by_media_type(rule, ignore, output, limit),
     };
-    if release.compares_body_by_route() {
+    if format.compares_body_by_route() {
         let body = [by_route];
         let strict = strict_view(output, &body, view);
         return resolve(rule, &body, view, strict.as_ref().unwrap_or(view));

@@ -16,7 +16,7 @@ use oncegate_plugin_host as plugin_host;
 use oncegate_policy::definitions::{AuthMethod, KeyKind};
 use oncegate_policy::routes::{Guard, KeyRule, OldKeys, PolicySet};
 
-use super::compat::Compat;
+use super::format::KeyFormat;
 use super::scope::scope_of;
 use crate::auth::{MACHINE_PREFIX, is_machine_with_subject};
 
@@ -45,7 +45,7 @@ pub(crate) fn guest_of(
         return None;
     }
     // A credential that is missing, or new in each request, adds nothing.
-    let sent = others.filter_map(|source| scope_of(source, view, Compat::Current).ok());
+    let sent = others.filter_map(|source| scope_of(source, view, KeyFormat::Current).ok());
     let credentials: Vec<u8> = sent.flat_map(|scope| scope.framed).collect();
     let mut framed = Vec::new();
     Framer::new(|bytes| framed.extend_from_slice(bytes)).part("machine/guest", Some(&credentials));

@@ -7,8 +7,8 @@ use oncegate_plugin_host::{self as plugin_host, Decision, DeriveError, Plugin};
 use oncegate_policy::definitions::{Component, PluginSpec};
 use oncegate_policy::routes::{Guard, KeyRule, MissingKey, OnPluginError, PolicySet};
 
-use super::compat::Compat;
 use super::derivation::PluginOutput;
+use super::format::KeyFormat;
 use super::reads::{imposes_key, is_read};
 use super::submission::is_form_submission;
 use crate::base::pass_reason::PassReason;
@@ -58,8 +58,8 @@ pub(crate) struct PluginCall<'a> {
 pub(crate) trait PluginLookup: Sync {
     fn policy(&self) -> &PolicySet;
 
-    /// The plugin with this name, in the version of `release`.
-    fn plugin_of(&self, name: &str, release: Compat) -> Option<&Arc<Plugin>>;
+    /// The plugin with this name, in the version of `format`.
+    fn plugin_of(&self, name: &str, format: KeyFormat) -> Option<&Arc<Plugin>>;
 }
 
 impl PluginLookup for Generation {
@@ -67,8 +67,8 @@ impl PluginLookup for Generation {
         &self.policy
     }
 
-    fn plugin_of(&self, name: &str, release: Compat) -> Option<&Arc<Plugin>> {
-        release.plugin(self, name).or_else(|| self.plugin(name))
+    fn plugin_of(&self, name: &str, format: KeyFormat) -> Option<&Arc<Plugin>> {
+        format.plugin(self, name).or_else(|| self.plugin(name))
     }
 }
 
@@ -78,7 +78,7 @@ pub(crate) async fn run_plugins(
     guard: &Guard,
     KeyRule { plugins, only_forms, .. }: KeyRule<'_>,
     view: &Arc<plugin_host::Request>,
-    release: Compat,
+    format: KeyFormat,
     mut observe: impl FnMut(PluginCall<'_>) + Send,
 ) -> Result<PluginOutput, NoKey> {
     let is_read = is_read(guard, &view.method, &view.headers);
@@ -90,14 +90,14 @@ pub(crate) async fn run_plugins(
         if is_no_form && loaded.policy().properties_of(name).is_skipped_without_form {
             continue;
         }
-        let Some(plugin) = loaded.plugin_of(name, release) else {
+        let Some(plugin) = loaded.plugin_of(name, format) else {
             tracing::error!(
                 plugin = %name,
                 "a route names a plugin that was not loaded"
             );
             return Err(NoKey::Failed(Problem::PluginFailed("not-loaded")));
         };
-        let view = match release.reads_body_as_sent() {
+        let view = match format.reads_body_as_sent() {
             true => Arc::clone(view),
             false => plugin.manifest().view(view, guard.max_body),
         };
@@ -169,7 +169,8 @@ pub(crate) async fn run_plugins_and_record(
             Err(error) => context.plugin_failed(plugin, error),
         }
     };
-    run_plugins(&*context.generation, context.guard(), rule, view, Compat::Current, observe).await
+    run_plugins(&*context.generation, context.guard(), rule, view, KeyFormat::Current, observe)
+        .await
 }
 
 /// A key may be missing because the body that holds it cannot be parsed. The client is told so.
@@ -182,7 +183,7 @@ fn with_cause(mut problem: Problem, body_error: Option<&str>) -> Problem {
 
 /// Where these plugins look for a key, according to their manifests.
 fn expected_sources<'a>(loaded: &'a impl PluginLookup, plugins: &[String]) -> Vec<&'a str> {
-    let manifests = plugins.iter().filter_map(|name| loaded.plugin_of(name, Compat::Current));
+    let manifests = plugins.iter().filter_map(|name| loaded.plugin_of(name, KeyFormat::Current));
     let attributes = manifests.flat_map(|plugin| &plugin.manifest().attributes);
     let sources = attributes.filter(|(name, what)| name == "asks-for" && !what.is_empty());
     sources.map(|(_, what)| what.as_str()).collect()

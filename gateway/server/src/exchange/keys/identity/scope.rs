@@ -1,7 +1,7 @@
 //! Computes the scope of a request: the bytes that identify its caller. They are *framed*: each value is
 //! written with a tag and a length, so that different values never give the same bytes.
 //!
-//! The parameter `release` selects the release whose computation is used, so that its records are found.
+//! The parameter `format` selects one of the ways to compute it. See [`KeyFormat`].
 
 use std::sync::Once;
 
@@ -11,8 +11,8 @@ use oncegate_http::headers::joined_cookies;
 use oncegate_plugin_host as plugin_host;
 use oncegate_policy::routes::{Guard, ScopeSource};
 
-use super::compat::Compat;
 use super::credential::{self, Credential, ScopeBasis};
+use super::format::KeyFormat;
 use super::placeholder::is_placeholder;
 use crate::auth::identification::is_sent;
 use crate::base::cookies;
@@ -31,10 +31,10 @@ pub(crate) struct FramedScope {
     pub(crate) is_placeholder: bool,
     /// Whether it has a token that looks like a JWT, which a client may refresh between two attempts.
     pub(crate) may_have_jwt: bool,
-    /// Whether release 0.1.0 gives other bytes.
-    pub(crate) differs_in_0_1: bool,
-    /// Whether release 0.2.0 gives other bytes.
-    pub(crate) differs_in_0_2: bool,
+    /// Whether [`KeyFormat::WholeCredential`] gives other bytes.
+    pub(crate) differs_with_whole_credential: bool,
+    /// Whether [`KeyFormat::CutKeyName`] gives other bytes.
+    pub(crate) differs_with_cut_key_name: bool,
 }
 
 /// Takes the scope from the source `usual`. If the request lacks that, takes it from the guard's
@@ -43,15 +43,15 @@ pub(crate) fn scope_or_fallback(
     guard: &Guard,
     usual: &ScopeSource,
     view: &plugin_host::Request,
-    release: Compat,
+    format: KeyFormat,
 ) -> Result<FramedScope, String> {
     // `scope_for` chooses the fallback for a missing header. An authenticator that has identified nobody
     // is replaced below, but only if it is the guard's own: `usual` can also be the scope of an old rule.
     let lacks_principal = usual.auth().is_some() && view.principal.is_none();
     if !lacks_principal || *usual != guard.scope {
-        return scope_of(guard.scope_for(usual, &view.headers), view, release);
+        return scope_of(guard.scope_for(usual, &view.headers), view, format);
     }
-    scope_by_credentials(guard.fallback_sources(), usual, view, release)
+    scope_by_credentials(guard.fallback_sources(), usual, view, format)
 }
 
 /// Takes the scope from `fallback`, the entries of `scope_fallback`, after `usual` has identified nobody.
@@ -59,20 +59,20 @@ pub(super) fn scope_by_credentials(
     fallback: &[ScopeSource],
     usual: &ScopeSource,
     view: &plugin_host::Request,
-    release: Compat,
+    format: KeyFormat,
 ) -> Result<FramedScope, String> {
     // All credentials count, because only the API knows which of them tells its callers apart. A `scope`
     // with the same header and cookie gives the same bytes, so a policy with it finds these records too.
     let mut sent = fallback.iter().filter(|source| is_sent(source, &view.headers));
-    let mut scope = scope_of(sent.next().unwrap_or(usual), view, release)?;
+    let mut scope = scope_of(sent.next().unwrap_or(usual), view, format)?;
     for source in sent {
-        let further = scope_of(source, view, release)?;
+        let further = scope_of(source, view, format)?;
         scope.framed.extend(further.framed);
         scope.basis = scope.basis.max(further.basis);
         scope.is_placeholder &= further.is_placeholder;
         scope.may_have_jwt |= further.may_have_jwt;
-        scope.differs_in_0_1 |= further.differs_in_0_1;
-        scope.differs_in_0_2 |= further.differs_in_0_2;
+        scope.differs_with_whole_credential |= further.differs_with_whole_credential;
+        scope.differs_with_cut_key_name |= further.differs_with_cut_key_name;
     }
     Ok(scope)
 }
@@ -81,13 +81,13 @@ pub(super) fn scope_by_credentials(
 pub(super) fn scope_of(
     source: &ScopeSource,
     view: &plugin_host::Request,
-    release: Compat,
+    format: KeyFormat,
 ) -> Result<FramedScope, String> {
     let mut framed = Vec::with_capacity(USUAL_BYTES);
     let mut basis = ScopeBasis::Secret;
     let mut may_have_jwt = false;
-    let mut differs_in_0_1 = false;
-    let mut differs_in_0_2 = false;
+    let mut differs_with_whole_credential = false;
+    let mut differs_with_cut_key_name = false;
     let mut has_caller = matches!(source, ScopeSource::Shared | ScopeSource::Principal { .. });
     let mut framer = Framer::new(|bytes| framed.extend_from_slice(bytes));
     match source {
@@ -106,12 +106,12 @@ pub(super) fn scope_of(
         ScopeSource::Header(_) | ScopeSource::Cookie { .. } => {
             let name = source.header().unwrap_or_default();
             // HTTP/2 may send each cookie in its own header. Join them to get the same scope.
-            let cookies = match release.joins_cookies() && name == "cookie" {
+            let cookies = match format.joins_cookies() && name == "cookie" {
                 true => joined_cookies(&view.headers),
                 false => None,
             };
             let is_joined = cookies.is_some();
-            differs_in_0_1 = is_joined;
+            differs_with_whole_credential = is_joined;
             let as_sent = view.headers.get_all(name).iter().filter(|_| !is_joined);
             let mut values = cookies.iter().chain(as_sent).peekable();
             if values.peek().is_none_or(|value| value.is_empty()) {
@@ -119,7 +119,7 @@ pub(super) fn scope_of(
             }
             for value in values {
                 has_caller |= !is_placeholder(value.as_bytes());
-                let credential = credential::read(name, value, &view.headers, release);
+                let credential = credential::read(name, value, &view.headers, format);
                 match &credential {
                     Credential::Constant => {
                         may_have_jwt |=
@@ -132,15 +132,11 @@ pub(super) fn scope_of(
                     }
                     Credential::Stable(parts, scope_basis) => {
                         basis = basis.max(*scope_basis);
-                        // Release 0.1.0 uses the whole credential, not only its stable parts.
-                        differs_in_0_1 = true;
-                        let earlier = credential::read(
-                            name,
-                            value,
-                            &view.headers,
-                            Compat::WITH_CUT_KEY_NAMES,
-                        );
-                        differs_in_0_2 |= credential != earlier;
+                        // The whole credential has more than these stable parts.
+                        differs_with_whole_credential = true;
+                        let earlier =
+                            credential::read(name, value, &view.headers, KeyFormat::CutKeyName);
+                        differs_with_cut_key_name |= credential != earlier;
                         // A header name has no colon, so these tags cannot collide with one.
                         for (part, value) in parts {
                             framer.part(&format!("{name}:{part}"), Some(value));
@@ -164,8 +160,8 @@ pub(super) fn scope_of(
         basis,
         is_placeholder: !has_caller,
         may_have_jwt,
-        differs_in_0_1,
-        differs_in_0_2,
+        differs_with_whole_credential,
+        differs_with_cut_key_name,
     })
 }
 

@@ -57,7 +57,7 @@ fn sent(key: &str) -> Tracking {
 }
 
 fn derive_with(
-    release: Compat,
+    format: KeyFormat,
     scope: &ScopeSource,
     body: &BodyComparison,
     tracking: &Tracking,
@@ -74,8 +74,8 @@ fn derive_with(
         headers: vec!["x-version".to_owned()],
         accounts: false,
     };
-    let parts = compared_parts(comparison, &output, guard.max_body, release).expect("parts");
-    let derivation = derivation_of(settings, rule, &output, release).expect("a derivation");
+    let parts = compared_parts(comparison, &output, guard.max_body, format).expect("parts");
+    let derivation = derivation_of(settings, rule, &output, format).expect("a derivation");
     (derivation, fingerprint_of(&parts, None, LargeValues::Shortened))
 }
 
@@ -174,7 +174,8 @@ fn identities_of_ordinary_requests_never_change() {
     ];
     for (scope, name, value, tracking, identity) in cases {
         let view = request(&[(name, value)], BODY.as_bytes());
-        let (found, _) = derive_with(Compat::Current, scope, &BodyComparison::Raw, tracking, view);
+        let (found, _) =
+            derive_with(KeyFormat::Current, scope, &BodyComparison::Raw, tracking, view);
         assert_eq!(hex(&found.identity.0), identity, "{scope:?} {value}");
     }
 }
@@ -212,7 +213,7 @@ fn fingerprints_of_ordinary_requests_never_change() {
     for (mode, body, fingerprint) in cases {
         let view = request(&[("x-version", "2")], body.as_bytes());
         let (_, found) =
-            derive_with(Compat::Current, &ScopeSource::Shared, &mode, &sent("k"), view);
+            derive_with(KeyFormat::Current, &ScopeSource::Shared, &mode, &sent("k"), view);
         assert_eq!(found.version, 1);
         assert_eq!(hex(&found.digest), fingerprint, "{body}");
     }
@@ -228,8 +229,8 @@ fn identity_and_fingerprint_of_0_1_are_reproduced() {
     let scope = ScopeSource::Header("authorization".into());
     let json = BodyComparison::Json { ignore: Vec::new() };
     let key = sent("8e03978e-40d5-43dd-bc93-6894a57f9324");
-    let by = |release| derive_with(release, &scope, &json, &key, request(&headers, &body));
-    let (Derivation { identity, .. }, fingerprint) = by(Compat::V0_1);
+    let by = |format| derive_with(format, &scope, &json, &key, request(&headers, &body));
+    let (Derivation { identity, .. }, fingerprint) = by(KeyFormat::V0_1);
     assert_eq!(
         hex(&identity.0),
         "0f31cb9afca4b0715df6963308d7dfc316517ad30641480add0ed303022afea6"
@@ -238,14 +239,19 @@ fn identity_and_fingerprint_of_0_1_are_reproduced() {
         hex(&fingerprint.digest),
         "0fb094a0f88bfa7008dc1755d3b337f6db664544ecb6862ecfcda35cb5b050b9"
     );
-    let (today, compared_today) = by(Compat::Current);
-    assert!(today.differs_in_0_1 && today.identity != identity && compared_today != fingerprint);
+    let (today, compared_today) = by(KeyFormat::Current);
+    assert!(
+        today.differs_with_whole_credential
+            && today.identity != identity
+            && compared_today != fingerprint
+    );
 }
 
 #[test]
 fn an_ordinary_request_has_one_identity() {
     let scope = ScopeSource::Header("authorization".into());
     let view = request(&[("authorization", "Bearer abc")], BODY.as_bytes());
-    let (found, _) = derive_with(Compat::Current, &scope, &BodyComparison::Raw, &sent("k"), view);
-    assert!(!found.differs_in_0_1 && !found.differs_in_0_2);
+    let (found, _) =
+        derive_with(KeyFormat::Current, &scope, &BodyComparison::Raw, &sent("k"), view);
+    assert!(!found.differs_with_whole_credential && !found.differs_with_cut_key_name);
 }

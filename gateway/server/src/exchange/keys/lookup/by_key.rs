@@ -15,7 +15,7 @@ use super::rule_output::{RuleOutput, Source};
 use crate::auth::MACHINE_PREFIX;
 use crate::base::clock;
 use crate::exchange::keys::identity::{
-    Compat, DerivationSettings, PluginOutput, derivation_of, guest_of,
+    DerivationSettings, KeyFormat, PluginOutput, derivation_of, guest_of,
 };
 use crate::records::overload::ScopeDigest;
 
@@ -101,8 +101,8 @@ fn callers_of(
     let mut callers = Vec::new();
     for view in views {
         let output = PluginOutput::new(0, tracking.clone(), Arc::new(view));
-        let derivations = [Compat::Current, Compat::WITH_WHOLE_CREDENTIALS]
-            .map(|release| derivation_of(settings, rule, &output, release));
+        let derivations = [KeyFormat::Current, KeyFormat::WholeCredential]
+            .map(|format| derivation_of(settings, rule, &output, format));
         callers.extend(derivations.into_iter().flatten().map(|derivation| derivation.scope));
     }
     callers

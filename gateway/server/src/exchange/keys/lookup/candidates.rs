@@ -1,7 +1,7 @@
 //! Lists the *candidates* of a request: the identities under which it may have a record, each with its
 //! fingerprint.
 //!
-//! There can be one for each plugin output, each fingerprint secret and each release of the gateway. Equal
+//! There can be one for each plugin output, each fingerprint secret and each key format. Equal
 //! identities are merged, and the list becomes the `Plan`, whose fields explain most of those here.
 
 use std::time::{Duration, SystemTime};
@@ -10,14 +10,14 @@ use oncegate_core::{Fingerprint, Identity, Key, OnUnknown};
 use oncegate_plugin_host::KeySource;
 use oncegate_policy::routes::KeyRule;
 
+use super::formats::{
+    FormatDerivation, RecordFilter, Strategy, derivations_by_format, with_other_formats,
+};
 use super::found_by::FoundBy;
 use super::old_rules;
 use super::optional_scope;
 use super::outputs::RuleOutputs;
 use super::plan::{Access, Plan, PlannedRecord, Readings, Receipts, Role};
-use super::releases::{
-    RecordFilter, ReleaseDerivation, Strategy, release_derivations, with_earlier_releases,
-};
 use super::rule_output::{RuleOutput, Source};
 use super::unverified::{self, ClosedRecord};
 use crate::base::fingerprint::{LargeValues, fingerprint_of, has_large_value};
@@ -25,7 +25,8 @@ use crate::base::owner::TokenSuffix;
 use crate::base::pass_reason::PassReason;
 use crate::base::problem::{Problem, Unproven};
 use crate::exchange::keys::identity::{
-    Compat, DerivationError, DerivationSettings, NoKey, PluginOutput, compared_parts, derivation_of,
+    DerivationError, DerivationSettings, KeyFormat, NoKey, PluginOutput, compared_parts,
+    derivation_of,
 };
 use crate::exchange::request::context::Context;
 use crate::generation::FormerSecret;
@@ -75,7 +76,7 @@ pub(super) struct Candidate {
     pub(super) planned: PlannedRecord,
     pub(super) strategy: Strategy,
     key: Key,
-    pub(super) release: Compat,
+    pub(super) format: KeyFormat,
 }
 
 /// The identities of a request that has one plugin output and one secret. Usually that is one identity,
@@ -83,10 +84,10 @@ pub(super) struct Candidate {
 pub(super) fn of_one(context: &Context, output: PluginOutput) -> Result<Identities, NoKey> {
     let settings = derivation_settings(context, current_secret(context));
     let rule = context.rule();
-    let derivation = match derivation_of(settings, rule, &output, Compat::Current) {
+    let derivation = match derivation_of(settings, rule, &output, KeyFormat::Current) {
         Ok(derivation)
-            if !derivation.differs_in_0_1
-                && !derivation.differs_in_0_6
+            if !derivation.differs_with_whole_credential
+                && !derivation.differs_from_receipt_id
                 && !derivation.may_have_jwt =>
         {
             derivation
@@ -97,16 +98,16 @@ pub(super) fn of_one(context: &Context, output: PluginOutput) -> Result<Identiti
                 .receipts
                 .then(|| Box::new(Receipts::of_one(context, &output, None)));
             let rule_output = RuleOutput { rule, output, source: Source::Plugins };
-            let derivations = with_earlier_releases(settings, &rule_output, current);
+            let derivations = with_other_formats(settings, &rule_output, current);
             let mut candidates = Candidates { receipts, ..Candidates::default() };
             candidates.add_output(context, settings, true, &rule_output, derivations);
             return Ok(candidates.finish());
         }
     };
-    let release = Compat::Current;
+    let format = KeyFormat::Current;
     let strategy = Strategy::Reserve;
     let access = Access::Owner;
-    let derived = ReleaseDerivation { release, derivation, strategy, access };
+    let derived = FormatDerivation { format, derivation, strategy, access };
     let rule_output = RuleOutput { rule, output, source: Source::Plugins };
     let Candidate { planned, key, .. } =
         candidate(context, settings, &rule_output, derived).map_err(|why| refusal(context, why))?;
@@ -130,7 +131,7 @@ pub(super) fn of_all(context: &Context, outputs: RuleOutputs<'_>) -> Identities 
     for rule_output in &outputs.list {
         for (secret, is_current) in secrets(context, &rule_output.output) {
             let settings = derivation_settings(context, secret);
-            let derivations = release_derivations(settings, rule_output);
+            let derivations = derivations_by_format(settings, rule_output);
             candidates.add_output(context, settings, is_current, rule_output, derivations);
         }
     }
@@ -146,10 +147,10 @@ pub(super) fn add_fingerprints(
     let limit = context.guard().max_body;
     for rule_output in &outputs.list {
         let RuleOutput { rule, output, .. } = rule_output;
-        let parts_by = |release| compared_parts(rule.fingerprint, output, limit, release);
+        let parts_by = |format| compared_parts(rule.fingerprint, output, limit, format);
         for (secret, _) in secrets(context, output) {
             let mut fingerprints = Vec::new();
-            for parts in Compat::FINGERPRINTS.into_iter().flat_map(parts_by) {
+            for parts in KeyFormat::FINGERPRINTS.into_iter().flat_map(parts_by) {
                 let shortened = fingerprint_of(&parts, secret, LargeValues::Shortened);
                 if fingerprints.contains(&shortened) {
                     continue;
@@ -159,7 +160,7 @@ pub(super) fn add_fingerprints(
                     fingerprints.push(fingerprint_of(&parts, secret, LargeValues::Whole));
                 }
             }
-            for derived in release_derivations(derivation_settings(context, secret), rule_output)
+            for derived in derivations_by_format(derivation_settings(context, secret), rule_output)
                 .into_iter()
                 .flatten()
             {
@@ -179,10 +180,10 @@ pub(super) fn identities(
     settings: DerivationSettings<'_>,
     rule_output: &RuleOutput<'_>,
 ) -> impl Iterator<Item = Identity> + use<> {
-    let mut per_release: Vec<ReleaseDerivation> =
-        release_derivations(settings, rule_output).into_iter().flatten().collect();
-    per_release.sort_by_key(|derived| derived.release != Compat::Current);
-    per_release.into_iter().map(|derived| derived.derivation.identity)
+    let mut per_format: Vec<FormatDerivation> =
+        derivations_by_format(settings, rule_output).into_iter().flatten().collect();
+    per_format.sort_by_key(|derived| derived.format != KeyFormat::Current);
+    per_format.into_iter().map(|derived| derived.derivation.identity)
 }
 
 impl Candidates {
@@ -193,13 +194,13 @@ impl Candidates {
         settings: DerivationSettings<'_>,
         is_current_secret: bool,
         rule_output: &RuleOutput<'_>,
-        derivations: Vec<Result<ReleaseDerivation, DerivationError>>,
+        derivations: Vec<Result<FormatDerivation, DerivationError>>,
     ) {
         self.add_closed(context, settings, rule_output, &derivations);
         for derived in derivations {
             match derived.and_then(|derived| candidate(context, settings, rule_output, derived)) {
                 Ok(new) => {
-                    if is_current_secret && new.release == Compat::Current {
+                    if is_current_secret && new.format == KeyFormat::Current {
                         self.note_current(context, settings, rule_output, &new);
                     }
                     self.add_candidate(context, rule_output, new);
@@ -223,7 +224,7 @@ impl Candidates {
         context: &Context,
         settings: DerivationSettings<'_>,
         rule_output: &RuleOutput<'_>,
-        derivations: &[Result<ReleaseDerivation, DerivationError>],
+        derivations: &[Result<FormatDerivation, DerivationError>],
     ) {
         let RuleOutput { rule, output, source } = rule_output;
         let strategy = match source {
@@ -240,8 +241,8 @@ impl Candidates {
             | Source::Credential => return,
         };
 
-        let release = Compat::Current;
-        let records = match derivations.iter().flatten().find(|it| it.release == release) {
+        let format = KeyFormat::Current;
+        let records = match derivations.iter().flatten().find(|it| it.format == format) {
             Some(current) if current.derivation.may_have_jwt => {
                 unverified::of_subject(context, settings, rule_output, &current.derivation)
             }
@@ -256,7 +257,7 @@ impl Candidates {
             Some(_) | None => return,
         };
         for ClosedRecord { planned, key } in records {
-            self.closed.push(Candidate { planned, strategy, key, release });
+            self.closed.push(Candidate { planned, strategy, key, format });
         }
     }
 
@@ -269,7 +270,7 @@ impl Candidates {
     ) {
         let RuleOutput { rule, output, source } = rule_output;
         let planned = &mut new.planned;
-        if new.release == Compat::WITH_CUT_KEY_NAMES {
+        if new.format == KeyFormat::CutKeyName {
             self.is_narrowed |= source.is_reserved();
             planned.role = planned.role.max(Role::Auxiliary);
         }
@@ -288,7 +289,7 @@ impl Candidates {
         if matches!(source, Source::Credential | Source::OwnFallback) {
             return self.add_credential(new);
         }
-        if new.release == Compat::WITH_MERGED_GUESTS {
+        if new.format == KeyFormat::ReceiptId {
             planned.share_among_guests(optional_scope::is_set(context, rule.plugins, output));
             return self.add_common(new);
         }
@@ -333,7 +334,7 @@ impl Candidates {
         let key_source = self
             .list
             .iter()
-            .find(|candidate| has_record(candidate) || candidate.release == Compat::Current);
+            .find(|candidate| has_record(candidate) || candidate.format == KeyFormat::Current);
         let Some(key) = key_source.map(|candidate| candidate.key.clone()) else {
             return Err(self.no_key.unwrap_or(NoKey::Refused(Problem::Internal)));
         };
@@ -342,8 +343,8 @@ impl Candidates {
         let primary_index = primary_index.unwrap_or(0);
         let is_derived = self.list[primary_index].planned.is_derived;
         let planned = |candidate: &Candidate| {
-            let is_earlier = candidate.release == Compat::WITH_FROZEN_PLUGINS
-                || candidate.planned.superseded.is_some();
+            let is_earlier =
+                candidate.format == KeyFormat::V0_1 || candidate.planned.superseded.is_some();
             let had_other_key = is_earlier && candidate.key != key;
             PlannedRecord { had_other_key, ..candidate.planned }
         };
@@ -422,7 +423,7 @@ impl Candidates {
         self.list.push(new);
     }
 
-    /// Notes an identity that this release computes with the current secret. If it comes from the current plugins,
+    /// Notes an identity in the current format, with the current secret. If it comes from the current plugins,
     /// it becomes the primary one.
     fn note_current(
         &mut self,
@@ -487,13 +488,13 @@ fn candidate(
     context: &Context,
     settings: DerivationSettings<'_>,
     rule_output: &RuleOutput<'_>,
-    derived: ReleaseDerivation,
+    derived: FormatDerivation,
 ) -> Result<Candidate, DerivationError> {
     let RuleOutput { rule, output, .. } = rule_output;
     let access = unverified::access(context, rule_output, &derived);
-    let ReleaseDerivation { release, derivation, strategy, .. } = derived;
+    let FormatDerivation { format, derivation, strategy, .. } = derived;
     let guard = context.guard();
-    let parts = compared_parts(rule.fingerprint, output, guard.max_body, release)?;
+    let parts = compared_parts(rule.fingerprint, output, guard.max_body, format)?;
     let retention = guard.retention_of(rule.old);
     let planned = PlannedRecord {
         identity: derivation.identity,
@@ -514,7 +515,7 @@ fn candidate(
         has_optional_scope: rule.old.is_some()
             && optional_scope::is_set(context, rule.plugins, output),
     };
-    Ok(Candidate { planned, strategy, key: derivation.key, release })
+    Ok(Candidate { planned, strategy, key: derivation.key, format })
 }
 
 /// The secrets in use, each with whether it is the current one.

@@ -10,15 +10,15 @@ use oncegate_plugin_host as plugin_host;
 use oncegate_policy::matching::params_if_matching;
 use oncegate_policy::routes::{KeyRule, OldKeys, OldRuleUse};
 
-use super::earlier_releases::{self, Today};
 use super::found_by::applies_to;
+use super::old_records::{self, Today};
 use super::rule_output::{RuleOutput, Source};
 use super::{credentials, old_rules, optional_scope, tenants};
 use crate::base::clock;
 use crate::base::pass_reason::PassReason;
 use crate::base::problem::Problem;
 use crate::exchange::keys::identity::{
-    CallerDetails, Compat, NoKey, PluginOutput, fails_every_time, run_plugins,
+    CallerDetails, KeyFormat, NoKey, PluginOutput, fails_every_time, run_plugins,
     run_plugins_and_record,
 };
 use crate::exchange::request::context::Context;
@@ -65,7 +65,7 @@ impl Purpose {
                     context.guard(),
                     rule,
                     view,
-                    Compat::Current,
+                    KeyFormat::Current,
                     |_| {},
                 )
                 .await
@@ -84,7 +84,7 @@ pub(super) fn is_only_output(input: Input<'_>, output: &PluginOutput) -> bool {
         && !optional_scope::is_set(context, called, output)
         && running_overlaps(context, view).is_empty()
         && !old_rules::exist(context)
-        && !earlier_releases::may_differ(context, called, view, Some(output))
+        && !old_records::may_differ(context, called, view, Some(output))
 }
 
 /// Whether [`all`] would list nothing, given that the current plugins find no key by the route's own rule.
@@ -92,7 +92,7 @@ pub(super) fn has_no_output(input: Input<'_>) -> bool {
     let Input { context, view, caller } = input;
     caller.refusal_without_record.is_none()
         && running_overlaps(context, view).is_empty()
-        && !earlier_releases::may_differ(context, context.rule().plugins, view, None)
+        && !old_records::may_differ(context, context.rule().plugins, view, None)
 }
 
 /// Lists all outputs. `output` is that of the current plugins under the route's own rule. If a plugin fails where
@@ -204,7 +204,7 @@ async fn by_rule<'a>(
         Err(NoKey::Unprotected(why)) => today.is_bypassed = why == PassReason::Bypass,
         Err(NoKey::Refused(_)) => {}
     }
-    earlier_releases::add_outputs(context, view, today).await
+    old_records::add_outputs(context, view, today).await
 }
 
 /// The request as the plugins of an overlap see it: with that rule's operation, caller and path parameters. `None` if

@@ -15,13 +15,10 @@ use super::rule_output::{RuleOutput, Source};
 use crate::base::clock;
 use crate::base::fingerprint::{LargeValues, fingerprint_of};
 use crate::exchange::keys::identity::{
-    Compat, DerivationSettings, PluginOutput, compared_parts, derivation_of,
+    DerivationSettings, KeyFormat, PluginOutput, compared_parts, derivation_of,
 };
 use crate::exchange::request::context::Context;
 use crate::generation::FormerSecret;
-
-/// A receipt's id is computed as in 0.6.0, because upstreams keep the receipts of every release.
-const RELEASE_OF_IDS: Compat = Compat::WITH_MERGED_GUESTS;
 
 impl Receipts {
     /// For a request with one plugin output. `planned` is its record, if it has only one.
@@ -58,7 +55,7 @@ impl Receipts {
         for RuleOutput { rule, output, source } in outputs {
             let only_with = match source {
                 Source::Plugins | Source::OwnFallback => Vec::new(),
-                Source::Alternative => identities(context, *rule, output, RELEASE_OF_IDS),
+                Source::Alternative => identities(context, *rule, output, KeyFormat::ReceiptId),
                 Source::Misfiled
                 | Source::HeldWithoutOptionalScope
                 | Source::Frozen
@@ -109,8 +106,9 @@ impl Receipts {
 }
 
 fn receipt(context: &Context, rule: KeyRule<'_>, output: &PluginOutput) -> Option<Receipt> {
-    let id = identity(context, rule, output, None, RELEASE_OF_IDS)?;
-    let parts = compared_parts(rule.fingerprint, output, context.guard().max_body, Compat::Current);
+    let id = identity(context, rule, output, None, KeyFormat::ReceiptId)?;
+    let parts =
+        compared_parts(rule.fingerprint, output, context.guard().max_body, KeyFormat::Current);
     let digest = fingerprint_of(&parts.ok()?, None, LargeValues::Shortened).digest;
     let content_retention = retention_if_by_content(context, rule, output);
     let is_old = rule.old.is_some() || output.has_earlier_tenant;
@@ -135,20 +133,25 @@ fn records_with_receipt(
     output: &PluginOutput,
 ) -> Vec<Identity> {
     let is_by_content = output.is_by_content(&context.generation.policy, rule);
-    identities(context, rule, output, if is_by_content { Compat::Current } else { RELEASE_OF_IDS })
+    identities(
+        context,
+        rule,
+        output,
+        if is_by_content { KeyFormat::Current } else { KeyFormat::ReceiptId },
+    )
 }
 
-/// The identities that `release` gives an output, under each secret.
+/// The identities that `format` gives an output, under each secret.
 fn identities(
     context: &Context,
     rule: KeyRule<'_>,
     output: &PluginOutput,
-    release: Compat,
+    format: KeyFormat,
 ) -> Vec<Identity> {
     let former =
         context.generation.former_secret.iter().map(|FormerSecret(secret)| secret.as_deref());
     let secrets = former.chain([context.generation.fingerprint_secret.as_deref()]);
-    secrets.filter_map(|secret| identity(context, rule, output, secret, release)).collect()
+    secrets.filter_map(|secret| identity(context, rule, output, secret, format)).collect()
 }
 
 fn identity(
@@ -156,10 +159,10 @@ fn identity(
     rule: KeyRule<'_>,
     output: &PluginOutput,
     secret: Option<&[u8]>,
-    release: Compat,
+    format: KeyFormat,
 ) -> Option<Identity> {
     let namespace = &context.gateway.namespace;
     let policy = &context.generation.policy;
     let settings = DerivationSettings { namespace, policy, secret };
-    Some(derivation_of(settings, rule, output, release).ok()?.identity)
+    Some(derivation_of(settings, rule, output, format).ok()?.identity)
 }

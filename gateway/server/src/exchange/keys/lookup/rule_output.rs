@@ -20,7 +20,7 @@ pub(super) enum Source {
     Plugins,
     /// The plugin reports it as its earlier output: the parts after `or`.
     Alternative,
-    /// The plugins as 0.2.0 or 0.3.0 runs them. See [`super::misfiled`].
+    /// The plugins as 0.2.0 or 0.3.0 runs them. See [`super::old_records`].
     Misfiled,
     /// The plugins as 0.1.0 ran them.
     Frozen,

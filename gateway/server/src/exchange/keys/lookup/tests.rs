@@ -21,12 +21,12 @@ use proptest::test_runner::{Config, TestRunner};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
-use super::releases::RecordFilter;
+use super::formats::RecordFilter;
 use super::*;
 use crate::base::owner::{TokenSuffix, marked};
 use crate::exchange::execution::stage::{Buffered, Keyed};
 use crate::exchange::gateway::Gateway;
-use crate::exchange::keys::identity::Compat;
+use crate::exchange::keys::identity::KeyFormat;
 use crate::exchange::request::telemetry::Telemetry;
 use crate::exchange::reserve::{ReserveError, ReserveOutcome, reserve_all};
 use crate::generation::Generation;
@@ -94,7 +94,7 @@ const CHANGES: [RouteEdit; 5] = [
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Writer {
     V0_1,
-    V0_2,
+    CutKeyName,
     Current,
 }
 
@@ -125,7 +125,7 @@ struct Case {
 fn cases() -> impl Strategy<Value = Case> {
     use BodyKind::{DocumentId, ListedHash, Mutation, NamelessHash, Order, UnlistedHash};
     let route = (0..CHAINS.len(), 0..SCOPES.len(), 0..MODES.len(), select(&CHANGES));
-    let writer = select(&[Writer::V0_1, Writer::V0_2, Writer::Current]);
+    let writer = select(&[Writer::V0_1, Writer::CutKeyName, Writer::Current]);
     let body = select(&[Order, Mutation, ListedHash, UnlistedHash, DocumentId, NamelessHash]);
     let request = (select(&CREDENTIALS), body, select(&["webhook-id", "svix-id"]));
     (route, 0..SECRETS.len(), writer, request, any::<[bool; 4]>()).prop_map(
@@ -334,8 +334,8 @@ async fn records_under_cut_name(request: &Buffered) -> Vec<(Identity, Fingerprin
     let mut records = Vec::new();
     for candidate in &candidates.list {
         let PlannedRecord { identity, fingerprint, access, .. } = candidate.planned;
-        let is_whole = candidate.release == Compat::WITH_WHOLE_CREDENTIALS
-            && candidate.strategy != releases::Strategy::LookFirst(RecordFilter::NotDerived);
+        let is_whole = candidate.format == KeyFormat::WholeCredential
+            && candidate.strategy != formats::Strategy::LookFirst(RecordFilter::NotDerived);
         if is_whole || matches!(access, Access::SharedName | Access::UncertainName) {
             records.push((identity, fingerprint));
         }
@@ -349,13 +349,13 @@ async fn record(writer: Writer, request: &Buffered) -> Option<FirstExecution> {
     let random = OwnerToken([5; 16]);
     let (owner, records) = match writer {
         Writer::V0_1 => (random, record_of_0_1(request).await.into_iter().collect::<Vec<_>>()),
-        Writer::V0_2 | Writer::Current => {
+        Writer::CutKeyName | Writer::Current => {
             let plan = plan(request.lookup_input()).await.ok()?;
             let is_wide =
-                writer == Writer::V0_2 && matches!(plan.mark, TokenSuffix::Narrowed { .. });
+                writer == Writer::CutKeyName && matches!(plan.mark, TokenSuffix::Narrowed { .. });
             recorded = FirstExecution { is_derived: plan.is_derived, is_wide };
             let as_0_2 = if plan.is_derived { TokenSuffix::Derived } else { TokenSuffix::Sent };
-            let mark = if writer == Writer::V0_2 { as_0_2 } else { plan.mark };
+            let mark = if writer == Writer::CutKeyName { as_0_2 } else { plan.mark };
             let records = match is_wide {
                 true => records_under_cut_name(request).await,
                 false => {

@@ -26,8 +26,8 @@ use oncegate_policy::definitions::TenantField;
 use oncegate_policy::routes::{BodyComparison, FingerprintRule, ScopeSource};
 use serde_json::Value;
 
+use super::formats::FormatDerivation;
 use super::plan::{Access, PlannedRecord, Role};
-use super::releases::ReleaseDerivation;
 use super::rule_output::RuleOutput;
 use crate::auth::{Tenant, unverified_claims};
 use crate::base::fingerprint::{FINGERPRINT_PLAIN, LargeValues, fingerprint_of};
@@ -35,8 +35,8 @@ use crate::base::key_shape::is_random;
 use crate::base::owner::TokenSuffix;
 use crate::base::problem::Unproven;
 use crate::exchange::keys::identity::{
-    Compat, Derivation, DerivationSettings, PluginOutput, ScopeBasis, compared_parts, identity_of,
-    scope_or_fallback,
+    Derivation, DerivationSettings, KeyFormat, PluginOutput, ScopeBasis, compared_parts,
+    identity_of, scope_or_fallback,
 };
 use crate::exchange::request::context::Context;
 use crate::records::overload::{ScopeDigest, scope_digest};
@@ -64,7 +64,7 @@ impl PlannedRecord {
 pub(super) fn access(
     context: &Context,
     rule_output: &RuleOutput<'_>,
-    derived: &ReleaseDerivation,
+    derived: &FormatDerivation,
 ) -> Access {
     let Derivation { key, basis, is_placeholder, .. } = &derived.derivation;
     let has_random_key = || !rule_output.output.is_derived() && is_random(key.expose().as_bytes());
@@ -208,11 +208,11 @@ pub(crate) fn lasting_caller(
     view: &plugin_host::Request,
 ) -> Option<ScopeDigest> {
     let guard = context.guard();
-    if !scope_or_fallback(guard, &guard.scope, view, Compat::Current).ok()?.may_have_jwt {
+    if !scope_or_fallback(guard, &guard.scope, view, KeyFormat::Current).ok()?.may_have_jwt {
         return None;
     }
     let (mut caller, view) = split_token(view)?;
-    caller.extend(scope_or_fallback(guard, &guard.scope, &view, Compat::Current).ok()?.framed);
+    caller.extend(scope_or_fallback(guard, &guard.scope, &view, KeyFormat::Current).ok()?.framed);
     Some(scope_digest(&caller, &Default::default()))
 }
 
@@ -260,7 +260,7 @@ fn identities(
         let body = BodyComparison::MediaType { ignore };
         let fixed = FingerprintRule { body, headers: Vec::new(), accounts: true };
         let limit = context.guard().max_body;
-        let Ok(parts) = compared_parts(&fixed, output, limit, Compat::Current) else { continue };
+        let Ok(parts) = compared_parts(&fixed, output, limit, KeyFormat::Current) else { continue };
         let content = fingerprint_of(&parts, None, LargeValues::Shortened).digest;
 
         let framed = |sink: &mut dyn FnMut(&[u8])| {

@@ -10,24 +10,54 @@
 
 use std::sync::Arc;
 
-use oncegate_plugin_host as plugin_host;
+use oncegate_plugin_host::{Request, as_read_by_0_3, was_read_leniently};
 
-use crate::exchange::keys::identity::{Compat, PluginOutput};
+use crate::exchange::keys::identity::{KeyFormat, PluginOutput};
 use crate::exchange::request::context::Context;
 
 /// The attribute by which a built-in plugin names the first release that decides as it does.
 const KEY_SINCE: &str = "key-since";
 
-/// The request as `release` parses it, if that release may give it another identity than the later ones. `called`
-/// are the plugins that have run, and `outputs` are theirs.
+/// Describes the requests that a release has stored under another identity than the later releases.
+pub(super) struct Misfiling {
+    pub(super) format: KeyFormat,
+    /// The later releases in which built-in plugins have changed a key.
+    corrected_in: &'static [&'static str],
+    /// Whether the next release is the first whose lenient parsers take a key from flawed JSON or forms.
+    is_last_without_leniency: bool,
+    /// Whether the release parses this request's body differently.
+    is_misread: fn(&Request) -> bool,
+    /// Returns the request as the release parses it.
+    read: fn(&Request) -> Request,
+}
+
+/// Those of 0.3.0 and of 0.2.0, the latest first.
+pub(super) const MISFILINGS: [Misfiling; 2] = [
+    Misfiling {
+        format: KeyFormat::StrictParsers,
+        corrected_in: &["0.4.0"],
+        is_last_without_leniency: true,
+        is_misread: was_read_leniently,
+        read: as_read_by_0_3,
+    },
+    Misfiling {
+        format: KeyFormat::CutKeyName,
+        corrected_in: &["0.3.0", "0.4.0"],
+        is_last_without_leniency: false,
+        is_misread: Request::has_form_unknown_to_0_2,
+        read: Request::as_read_by_0_2,
+    },
+];
+
+/// The request as the release of `misfiling` parses it, if that release may give it another identity than the later
+/// ones. `called` are the plugins that have run, and `outputs` are theirs.
 pub(super) fn view_if_different<'a>(
-    release: Compat,
+    misfiling: &Misfiling,
     context: &Context,
     called: &[String],
-    view: &Arc<plugin_host::Request>,
+    view: &Arc<Request>,
     mut outputs: impl Iterator<Item = &'a PluginOutput>,
-) -> Option<plugin_host::Request> {
-    let misfiling = release.misfiling()?;
+) -> Option<Request> {
     let is_corrected = |output: &PluginOutput| {
         let mut attributes = output.tracking.attributes.iter();
         attributes.any(|(name, value)| {

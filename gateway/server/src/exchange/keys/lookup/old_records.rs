@@ -4,15 +4,17 @@
 //! 0.2.0 and 0.3.0 read some bodies in another way ([`misfiled`]). 0.1.0 had other versions of some built-in
 //! plugins, and gave plugins a compressed body as it was sent.
 
+mod misfiled;
+
 use std::sync::Arc;
 
 use http::header::CONTENT_ENCODING;
 use oncegate_plugin_host as plugin_host;
 use oncegate_policy::routes::KeyRule;
 
-use super::misfiled;
+use self::misfiled::MISFILINGS;
 use super::rule_output::{RuleOutput, Source};
-use crate::exchange::keys::identity::{Compat, NoKey, PluginOutput, is_transient, run_plugins};
+use crate::exchange::keys::identity::{KeyFormat, NoKey, PluginOutput, is_transient, run_plugins};
 use crate::exchange::request::context::Context;
 
 /// The result of the current plugins for a request, under one key rule.
@@ -34,23 +36,23 @@ pub(super) async fn add_outputs<'a>(
 ) -> Result<Vec<RuleOutput<'a>>, NoKey> {
     let Today { rule, mut outputs, mut called, is_bypassed } = today;
     let mut view = Arc::clone(view);
-    for release in Compat::SUPERSEDED {
+    for misfiling in &MISFILINGS {
         let listed = outputs.iter().map(|listed| &listed.output);
-        let Some(earlier) = misfiled::view_if_different(release, context, called, &view, listed)
+        let Some(earlier) = misfiled::view_if_different(misfiling, context, called, &view, listed)
         else {
             continue;
         };
         view = Arc::new(earlier);
         // If only this release finds a key, its record is the only one, and so is reserved.
         let source = if outputs.is_empty() { Source::Plugins } else { Source::Misfiled };
-        if let Some(output) = run(context, rule, &view, release).await? {
+        if let Some(output) = run(context, rule, &view, misfiling.format).await? {
             outputs.extend(RuleOutput::with_alternative(rule, output, source));
         }
         // The earlier plugins may have gone further down the list.
         called = rule.plugins;
     }
     if differs_in_0_1(context, called, &view)
-        && let Some(output) = run(context, rule, &view, Compat::WITH_FROZEN_PLUGINS).await?
+        && let Some(output) = run(context, rule, &view, KeyFormat::V0_1).await?
     {
         // If a built-in plugin bypasses this request now but did not in 0.1.0, a key that the client sent still
         // protects it.
@@ -68,20 +70,20 @@ pub(super) fn may_differ(
     view: &Arc<plugin_host::Request>,
     output: Option<&PluginOutput>,
 ) -> bool {
-    let is_misread = |release| {
-        misfiled::view_if_different(release, context, called, view, output.into_iter()).is_some()
+    let is_misread = |misfiling| {
+        misfiled::view_if_different(misfiling, context, called, view, output.into_iter()).is_some()
     };
-    differs_in_0_1(context, called, view) || Compat::SUPERSEDED.into_iter().any(is_misread)
+    differs_in_0_1(context, called, view) || MISFILINGS.iter().any(is_misread)
 }
 
-/// Runs the plugins as `release` does. `None` if it finds no key, and so has no record.
+/// Runs the plugins as the release with this `format` did. `None` if it finds no key, and so has no record.
 async fn run(
     context: &Context,
     rule: KeyRule<'_>,
     view: &Arc<plugin_host::Request>,
-    release: Compat,
+    format: KeyFormat,
 ) -> Result<Option<PluginOutput>, NoKey> {
-    match run_plugins(&*context.generation, context.guard(), rule, view, release, |_| {}).await {
+    match run_plugins(&*context.generation, context.guard(), rule, view, format, |_| {}).await {
         Ok(output) => Ok(Some(output)),
         Err(NoKey::Failed(problem)) if is_transient(&problem) => Err(NoKey::Failed(problem)),
         Err(_) => Ok(None),

@@ -1,5 +1,5 @@
-//! Computes the identities that earlier releases of the gateway give a request, and decides how their records are
-//! used. With this, a retry finds its record during and after an upgrade.
+//! Computes the identity of a request in each [`KeyFormat`], and decides how the records of that format are used. Some
+//! are reserved today. The others are only looked for, so that a retry finds what an earlier release has stored.
 
 use oncegate_core::{Operation, Record};
 use oncegate_policy::routes::Guard;
@@ -8,7 +8,7 @@ use super::plan::Access;
 use super::rule_output::{RuleOutput, Source};
 use crate::base::owner;
 use crate::exchange::keys::identity::{
-    Compat, Derivation, DerivationError, DerivationSettings, ScopeBasis, derivation_of,
+    Derivation, DerivationError, DerivationSettings, KeyFormat, ScopeBasis, derivation_of,
 };
 
 /// How an identity is used: it is reserved only if it already has a record, or always. See [`super`]. Ordered from
@@ -33,17 +33,17 @@ pub(super) enum RecordFilter {
     /// A record whose execution has no other one under a longer name of the signing key.
     NotNarrowed,
     Any,
-    /// A [misfiled](super::misfiled) record whose execution has no other one under the correct identity. It
+    /// A [misfiled](super::old_records) record whose execution has no other one under the correct identity. It
     /// overrides `Any`, because a plugin's earlier output can have the same identity as its misfiled one.
     Misfiled,
 }
 
-/// The derivation of one plugin output by one release.
-pub(super) struct ReleaseDerivation {
-    pub(super) release: Compat,
+/// The derivation of one plugin output in one format.
+pub(super) struct FormatDerivation {
+    pub(super) format: KeyFormat,
     pub(super) derivation: Derivation,
     pub(super) strategy: Strategy,
-    /// What the release itself means for it. See [`super::unverified::access`] for the rest.
+    /// What the format itself means for it. See [`super::unverified::access`] for the rest.
     pub(super) access: Access,
 }
 
@@ -68,38 +68,33 @@ impl RecordFilter {
     }
 }
 
-/// The derivations of one plugin output by each release that differs, in the order of reservation.
-pub(super) fn release_derivations(
+/// The derivations of one plugin output in each format that differs, in the order of reservation.
+pub(super) fn derivations_by_format(
     settings: DerivationSettings<'_>,
     rule_output: &RuleOutput<'_>,
-) -> Vec<Result<ReleaseDerivation, DerivationError>> {
+) -> Vec<Result<FormatDerivation, DerivationError>> {
     let RuleOutput { rule, output, source } = rule_output;
-    let derive = |release| derivation_of(settings, *rule, output, release);
+    let derive = |format| derivation_of(settings, *rule, output, format);
     if *source != Source::Frozen {
-        return with_earlier_releases(settings, rule_output, derive(Compat::Current));
+        return with_other_formats(settings, rule_output, derive(KeyFormat::Current));
     }
-    let release = Compat::V0_1;
+    let format = KeyFormat::V0_1;
     let access = Access::Owner;
     let strategy = Strategy::LookFirst(RecordFilter::Unmarked);
-    vec![derive(release).map(|derivation| ReleaseDerivation {
-        release,
-        derivation,
-        strategy,
-        access,
-    })]
+    vec![derive(format).map(|derivation| FormatDerivation { format, derivation, strategy, access })]
 }
 
-/// Adds the derivations of earlier releases to `current`. The record of the whole credential (0.1.0)
+/// Adds the derivations in the other formats to `current`. The record of the whole credential
 /// comes first, because its response can always be replayed.
-pub(super) fn with_earlier_releases(
+pub(super) fn with_other_formats(
     settings: DerivationSettings<'_>,
     rule_output: &RuleOutput<'_>,
     current: Result<Derivation, DerivationError>,
-) -> Vec<Result<ReleaseDerivation, DerivationError>> {
+) -> Vec<Result<FormatDerivation, DerivationError>> {
     let RuleOutput { rule, output, source } = rule_output;
-    let derive_as = |release, strategy, access| {
-        let derivation = derivation_of(settings, *rule, output, release)?;
-        Ok(ReleaseDerivation { release, derivation, strategy, access })
+    let derive_as = |format, strategy, access| {
+        let derivation = derivation_of(settings, *rule, output, format)?;
+        Ok(FormatDerivation { format, derivation, strategy, access })
     };
     let look_first = Strategy::LookFirst(RecordFilter::Any);
     let strategy = match source {
@@ -112,29 +107,29 @@ pub(super) fn with_earlier_releases(
         Source::Misfiled => Strategy::LookFirst(RecordFilter::Misfiled),
         Source::WithoutOptionalScope => Strategy::LookFirst(RecordFilter::Uncorrected),
     };
-    let release = Compat::Current;
+    let format = KeyFormat::Current;
     let access = Access::Owner;
     let today = match current {
-        Ok(derivation) => ReleaseDerivation { release, derivation, strategy, access },
+        Ok(derivation) => FormatDerivation { format, derivation, strategy, access },
         // 0.1.0 accepted credentials that are refused today.
-        Err(why) => return vec![Err(why), derive_as(Compat::V0_1, look_first, access)],
+        Err(why) => return vec![Err(why), derive_as(KeyFormat::V0_1, look_first, access)],
     };
     let Derivation {
         identity,
         basis,
         imitates_derived,
-        differs_in_0_1,
-        differs_in_0_2,
-        differs_in_0_6,
+        differs_with_whole_credential,
+        differs_with_cut_key_name,
+        differs_from_receipt_id,
         ..
     } = today.derivation;
 
-    let mut per_release = Vec::new();
-    if differs_in_0_1 {
+    let mut per_format = Vec::new();
+    if differs_with_whole_credential {
         let strategy = if imitates_derived {
             // 0.1.0 gave such a sent key the identity of the derived key.
             Strategy::LookFirst(RecordFilter::NotDerived)
-        } else if basis == ScopeBasis::Secret && differs_in_0_2 {
+        } else if basis == ScopeBasis::Secret && differs_with_cut_key_name {
             // 0.2.0 has written no other record whose response this caller can get.
             if source.is_reserved() { look_first } else { strategy }
         } else if basis == ScopeBasis::Secret {
@@ -143,20 +138,20 @@ pub(super) fn with_earlier_releases(
         } else {
             strategy
         };
-        let earlier = derive_as(Compat::V0_1, strategy, Access::Owner).ok();
-        per_release
+        let earlier = derive_as(KeyFormat::WholeCredential, strategy, Access::Owner).ok();
+        per_format
             .extend(earlier.filter(|earlier| earlier.derivation.identity != identity).map(Ok));
     }
-    per_release.push(Ok(today));
-    if differs_in_0_2 && basis == ScopeBasis::UncertainName {
+    per_format.push(Ok(today));
+    if differs_with_cut_key_name && basis == ScopeBasis::UncertainName {
         // The rest of the name may change with each attempt. A retry then finds only this record.
-        per_release.push(derive_as(Compat::WITH_CUT_KEY_NAMES, strategy, Access::UncertainName));
-    } else if differs_in_0_2 {
+        per_format.push(derive_as(KeyFormat::CutKeyName, strategy, Access::UncertainName));
+    } else if differs_with_cut_key_name {
         let strategy = Strategy::LookFirst(RecordFilter::NotNarrowed);
-        per_release.push(derive_as(Compat::WITH_CUT_KEY_NAMES, strategy, Access::SharedName));
+        per_format.push(derive_as(KeyFormat::CutKeyName, strategy, Access::SharedName));
     }
-    if differs_in_0_6 {
-        per_release.push(derive_as(Compat::WITH_MERGED_GUESTS, strategy, Access::Owner));
+    if differs_from_receipt_id {
+        per_format.push(derive_as(KeyFormat::ReceiptId, strategy, Access::Owner));
     }
-    per_release
+    per_format
 }
