@@ -1,9 +1,13 @@
 //! When a record shows that it belongs to another request. See "While an overlap lasts" in
 //! `docs/reference/overlaps.md`.
 
+use crate::Seconds;
 use crate::history::{Attempt, History, Lookup, Outcome};
 use crate::request::Request;
 use crate::rule::{Identity, Key};
+
+/// During an overlap, a record is kept for the sake of its receipt for at most this time.
+const KEPT_FOR_RECEIPT: Seconds = 30 * 24 * 60 * 60;
 
 /// Whether the gateway that served `first` would have kept `attempt` apart from it, as far as the record with the
 /// identity `common` is concerned.
@@ -41,12 +45,15 @@ pub(crate) fn must_be_apart(
 ) -> bool {
     let [writer, reader] = [first, attempt].map(|one| &history.deployments[one.deployment]);
     // A receipt outlives the records that say whose it is.
-    let is_by_receipt = matches!(attempt.outcome, Outcome::Replayed { by_receipt: true, .. });
-    let has_overlap_ended = first.overlaps.iter().any(|old| old.until <= attempt.at);
+    let has_receipts = history.guard_of(attempt).is_some_and(|guard| guard.has_receipts);
+    let is_by_receipt = matches!(attempt.outcome, Outcome::Replayed { by_receipt: true, .. })
+        || (has_receipts && attempt.outcome == Outcome::Mismatch);
+    let has_record_expired = first.at + KEPT_FOR_RECEIPT <= attempt.at
+        || first.overlaps.iter().any(|old| old.until <= attempt.at);
 
     writer.file == reader.file
         && writer.policy == reader.policy
-        && !(is_by_receipt && has_overlap_ended)
+        && !(is_by_receipt && has_record_expired)
         && is_apart_for_writer(history, first, attempt, &read.identity)
 }
 

@@ -50,6 +50,7 @@ exceptions! {
     OldRuleMerges: "reference/overlaps.md", "is a retry, because the record does not say whose it is";
     EqualKeys: "reference/overlaps.md", "One rule's key can equal another's.";
     WiderOverlap: "reference/overlaps.md", "Such an overlap grows if you later give its route more requests";
+    OverlapAsWritten: "reference/overlaps.md", "It then applies as it is written, although its rule has never served.";
     OtherSpelling: "reference/overlaps.md", "An old rule can also apply to its path in another letter case";
     MachineUnderOldRule: "reference/overlaps.md", "An old rule with an authenticator also applies to machine tokens";
     TenantAdded: "reference/scopes.md", "Until it expires, it matches requests for every tenant of its user.";

@@ -30,6 +30,8 @@ pub struct Deployment {
     pub ended: Option<Seconds>,
     /// Whether it began with a startup, and not with a reload.
     pub is_startup: bool,
+    /// Whether an overlap in its file has no `match`, as if the operator had written it.
+    pub has_open_overlap: bool,
 }
 
 /// One request, and what became of it.

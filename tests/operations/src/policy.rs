@@ -4,6 +4,9 @@ use crate::Seconds;
 use crate::request::Endpoint;
 use crate::rule::Rule;
 
+/// No path of the simulation has more parts than `/orders/{id}`, which begins with an empty one.
+const SEGMENTS_MAX: usize = 3;
+
 /// The routes of one policy file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Policy {
@@ -68,6 +71,9 @@ impl Policy {
 
     /// A variant of a guarded path goes to the guarded route if a less specific, unguarded one would forward it.
     fn bypassed_by(&self, endpoint: Endpoint, exact: &Route) -> Option<&Route> {
+        if exact.guard.is_some() {
+            return None;
+        }
         let bare = endpoint.path.trim_end_matches('/').to_ascii_lowercase();
         let routes = [format!("{bare}/"), bare]
             .map(|path| self.best(endpoint, |pattern| is_path_of(pattern.path, &path)));
@@ -75,7 +81,7 @@ impl Policy {
         let specificity = |route: &&Route| route.pattern.specificity();
         let guarded = routes.into_iter().flatten().filter(|route| route.guard.is_some());
         let best = guarded.max_by_key(specificity)?;
-        (exact.guard.is_none() && specificity(&best) > specificity(&exact)).then_some(best)
+        (specificity(&best) > specificity(&exact)).then_some(best)
     }
 
     fn best(&self, endpoint: Endpoint, has_path: impl Fn(&Pattern) -> bool) -> Option<&Route> {
@@ -129,11 +135,12 @@ impl Pattern {
     }
 
     /// A host counts most, then the path from left to right, and then a list of methods.
-    fn rank(&self) -> (bool, Vec<u8>, bool) {
+    fn rank(&self) -> (bool, [u8; SEGMENTS_MAX], bool) {
         let of_segment = |segment: &str| {
             u8::from(!segment.starts_with("{*")) + u8::from(!segment.starts_with('{'))
         };
-        let path = self.path.split('/').map(of_segment).collect();
+        let mut segments = self.path.split('/');
+        let path = std::array::from_fn(|_| segments.next().map_or(0, |it| 1 + of_segment(it)));
         (self.host.is_some(), path, !self.methods.is_empty())
     }
 }

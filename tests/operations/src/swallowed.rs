@@ -290,7 +290,11 @@ fn standing(history: &History, attempt: &Attempt, lookup: &Lookup<'_>) -> Option
         return Some(Exception::OtherSpelling);
     }
     let own = &history.guard_of(attempt)?.rule;
-    (history.was_enforced(old) && !old.can_mistake(own)).then_some(Exception::WiderOverlap)
+    if history.was_enforced(old) {
+        return (!old.can_mistake(own)).then_some(Exception::WiderOverlap);
+    }
+    let has_open_overlap = history.deployments.iter().any(|earlier| earlier.has_open_overlap);
+    has_open_overlap.then_some(Exception::OverlapAsWritten)
 }
 
 /// Whether the old rule has had the request's host and method, with another spelling of its path.

@@ -178,8 +178,13 @@ impl History {
     pub(crate) fn replaced(&self) -> Vec<&ServedPolicy> {
         match self.serving() {
             Some(serving) => vec![serving],
-            None => in_force(self.stored().collect()),
+            None => self.stored_in_force(),
         }
+    }
+
+    /// The stored policies that serve on some gateway, or have served last.
+    pub(crate) fn stored_in_force(&self) -> Vec<&ServedPolicy> {
+        in_force(self.stored().collect())
     }
 
     /// The policies that have taken the place of `policy`, on some gateways or on all.

@@ -8,7 +8,7 @@ use oncegate_policy::routes::Overlap;
 
 use super::case::Case;
 use super::verdict::{Loss, OldRule, Reason};
-use crate::history::EarlierRoute;
+use crate::history::{EarlierRoute, ServedPolicy};
 use crate::rule::Part;
 
 impl Case<'_, '_> {
@@ -53,7 +53,16 @@ impl Case<'_, '_> {
         // A reload changes neither the namespace nor the secrets. So if they differ from those of a stored policy,
         // the running gateway has been serving with that difference already.
         let has_these_settings = loss == Loss::OtherSettings && self.history.serving().is_some();
-        has_these_settings || self.latest.iter().any(|route| self.is_same_as(*route))
+        let mut serving = self.latest.iter().filter(|route| self.has_served_last(**route));
+        has_these_settings || serving.any(|route| self.is_same_as(*route))
+    }
+
+    /// Two routes can both be the latest for a request, and yet have ended long ago, if later policies have not
+    /// guarded it. A return to the older one is then a rollback.
+    fn has_served_last(&self, route: EarlierRoute<'_>) -> bool {
+        let is_in_force = |policy: &&ServedPolicy| std::ptr::eq(*policy, route.policy);
+        self.before.routes.first().is_some_and(|last| last.position == route.position)
+            || self.history.stored_in_force().iter().any(is_in_force)
     }
 
     /// A first `scope_fallback` loses no record, but a policy that adds one is a new policy, and must be judged.

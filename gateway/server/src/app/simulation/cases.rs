@@ -452,3 +452,45 @@ fn a_key_without_a_caller_stays_protected_when_the_overlap_that_has_found_one_en
         assert_eq!(world.attempt(of_old_client).await, Outcome::Withheld);
     });
 }
+
+#[test]
+fn a_credential_that_an_old_authenticator_learns_later_finds_its_record() {
+    case(async |world| {
+        world.serve(guard(&[KeySource::KeyHeader], Scope::Members, &[Credential::ApiKey])).await;
+        world.expect_execution(REVOKED).await;
+
+        world.serve(guard(&[KeySource::KeyHeader], ACCOUNT, &[])).await;
+        world.expect_replay(REQUEST).await;
+    });
+}
+
+#[test]
+fn a_route_that_returns_after_its_path_was_gone_finds_the_records_of_its_last_rule() {
+    case(async |world| {
+        let first = guard(&[KeySource::KeyHeader], ACCOUNT, &[]);
+        let second = Guard { forgets: true, ..guard(&[KeySource::OrderHeader], ACCOUNT, &[]) };
+        world.serve(first.clone()).await;
+        world.serve(second).await;
+        world.expect_execution(REQUEST).await;
+        world.serve_routes(vec![route("/refunds", Some(first.clone()))]).await;
+        world.pass(2 * MINUTE).await;
+
+        world.serve(first).await;
+        world.expect_replay(REQUEST).await;
+    });
+}
+
+#[test]
+fn a_retry_without_a_caller_is_not_refused_as_a_revoked_user_after_two_changes() {
+    case(async |world| {
+        let with_scope = |scope, fallback| guard(&[KeySource::KeyHeader], scope, fallback);
+        let request = Request { api_key: None, token: Some(Token::Placeholder), ..REQUEST };
+        world.serve(with_scope(Scope::Header(Credential::Authorization), &[])).await;
+        world.store_other_request().await;
+        world.serve(with_scope(Scope::Partners, &[Credential::ApiKey])).await;
+        world.expect_execution(request).await;
+
+        world.serve(with_scope(users(0), &[Credential::Authorization])).await;
+        world.expect_replay(request).await;
+    });
+}

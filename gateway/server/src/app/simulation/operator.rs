@@ -316,12 +316,14 @@ impl World<'_> {
             self.deployed.push(file.clone());
         }
         self.members[member].deployment = self.history.deployments.len();
+        let mut overlaps = file.routes.iter().flat_map(|entry| &entry.overlaps);
         let deployment = Deployment {
             policy: file.policy(),
             file: file.number,
             began: clock::seconds(),
             ended: None,
             is_startup: way == Way::Restart,
+            has_open_overlap: overlaps.any(|table| table.get("match").is_none()),
         };
         self.history.deployments.push(deployment);
         self.late_since =

@@ -16,7 +16,7 @@ use super::formats::{
 use super::found_by::FoundBy;
 use super::old_rules;
 use super::optional_scope;
-use super::outputs::RuleOutputs;
+use super::outputs::{RuleOutputs, fingerprints_of};
 use super::plan::{Access, Plan, PlannedRecord, Readings, Receipts, Role};
 use super::rule_output::{RuleOutput, Source};
 use super::unverified::{self, ClosedRecord};
@@ -147,17 +147,23 @@ pub(super) fn add_fingerprints(
     let limit = context.guard().max_body;
     for rule_output in &outputs.list {
         let RuleOutput { rule, output, .. } = rule_output;
-        let parts_by = |format| compared_parts(rule.fingerprint, output, limit, format);
+        let mut all_parts = Vec::new();
+        for comparison in fingerprints_of(context, *rule) {
+            for format in KeyFormat::FINGERPRINTS {
+                all_parts.extend(compared_parts(comparison, output, limit, format));
+            }
+        }
+
         for (secret, _) in secrets(context, output) {
             let mut fingerprints = Vec::new();
-            for parts in KeyFormat::FINGERPRINTS.into_iter().flat_map(parts_by) {
-                let shortened = fingerprint_of(&parts, secret, LargeValues::Shortened);
+            for parts in &all_parts {
+                let shortened = fingerprint_of(parts, secret, LargeValues::Shortened);
                 if fingerprints.contains(&shortened) {
                     continue;
                 }
                 fingerprints.push(shortened);
                 if has_large_value(&shortened) {
-                    fingerprints.push(fingerprint_of(&parts, secret, LargeValues::Whole));
+                    fingerprints.push(fingerprint_of(parts, secret, LargeValues::Whole));
                 }
             }
             for derived in derivations_by_format(derivation_settings(context, secret), rule_output)
@@ -238,7 +244,8 @@ impl Candidates {
             | Source::Misfiled
             | Source::Frozen
             | Source::EarlierTenant
-            | Source::Credential => return,
+            | Source::Credential
+            | Source::UnknownCredential => return,
         };
 
         let format = KeyFormat::Current;
@@ -281,8 +288,13 @@ impl Candidates {
             planned.retention = planned.retention.max(old_rules::retention_for_receipt(context));
         }
 
-        planned.is_by_other_caller =
-            matches!(source, Source::EarlierTenant | Source::Credential | Source::OwnFallback);
+        planned.is_by_other_caller = matches!(
+            source,
+            Source::EarlierTenant
+                | Source::Credential
+                | Source::UnknownCredential
+                | Source::OwnFallback
+        );
         if source.is_superseded() {
             planned.superseded = Some(TokenSuffix::Superseded { is_derived: planned.is_derived });
         }
@@ -468,7 +480,8 @@ impl Candidates {
             | Source::Frozen
             | Source::WithoutOptionalScope
             | Source::EarlierTenant
-            | Source::Credential => {}
+            | Source::Credential
+            | Source::UnknownCredential => {}
         }
     }
 }

@@ -94,7 +94,9 @@ pub(crate) fn judge(
         };
     }
     // An identified user made this record, and this request has only the credential. See `credentials.rs`.
-    if plan.may_be_held_by_user && owner::is_superseded(&record.claim.owner) {
+    let is_of_credential =
+        !planned.is_of_user && planned.access != Access::Closed(Unproven::NoCaller);
+    if plan.may_be_held_by_user && is_of_credential && owner::is_superseded(&record.claim.owner) {
         return Action::Withhold;
     }
     match written_for.standing(plan, planned) {

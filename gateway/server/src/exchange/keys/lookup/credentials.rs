@@ -19,7 +19,7 @@ use std::sync::Arc;
 use http::HeaderMap;
 use oncegate_plugin_host as plugin_host;
 use oncegate_policy::definitions::AuthMethod;
-use oncegate_policy::routes::{OldKeys, ScopeSource};
+use oncegate_policy::routes::{KeyRule, OldKeys, ScopeSource};
 
 use super::rule_output::{RuleOutput, Source};
 use crate::auth::identification::{has_unlisted, is_sent};
@@ -50,6 +50,24 @@ pub(super) fn add(context: &Context, caller: &CallerDetails, list: &mut Vec<Rule
         }
     }
     list.extend(added);
+}
+
+/// Adds the outputs that the request had under an old rule, if that rule's authenticator did not know its user then.
+pub(super) fn add_of_old_rules(context: &Context, list: &mut Vec<RuleOutput<'_>>) {
+    let mut added = Vec::new();
+    for listed @ RuleOutput { rule, output, .. } in list.iter() {
+        let has_fallback = rule.old.is_some_and(|old| !old.fallback().is_empty());
+        if has_fallback && is_of_user(listed) && can_forget_a_user(context, *rule) {
+            let output = without_user(output);
+            added.push(RuleOutput { rule: *rule, output, source: Source::UnknownCredential });
+        }
+    }
+    list.extend(added);
+}
+
+pub(super) fn can_forget_a_user(context: &Context, rule: KeyRule<'_>) -> bool {
+    let auth = rule.scope.auth().and_then(|name| context.generation.auth(name));
+    auth.is_some_and(|auth| auth.can_forget_a_user())
 }
 
 /// The output as it would be if the authenticator found no user in the request.

@@ -32,6 +32,8 @@ pub(super) enum RecordFilter {
     Uncorrected,
     /// A record whose execution has no other one under a longer name of the signing key.
     NotNarrowed,
+    /// The record of a credential, unless a user holds it.
+    NotOfUser,
     Any,
     /// A [misfiled](super::old_records) record whose execution has no other one under the correct identity. It
     /// overrides `Any`, because a plugin's earlier output can have the same identity as its misfiled one.
@@ -63,6 +65,7 @@ impl RecordFilter {
             Self::NotDerived => !owner::is_derived(token),
             Self::Uncorrected | Self::Misfiled => !owner::is_by_corrected_rule(token),
             Self::NotNarrowed => !owner::is_narrowed(token),
+            Self::NotOfUser => !owner::is_superseded(token),
             Self::Any => true,
         }
     }
@@ -104,6 +107,7 @@ pub(super) fn with_other_formats(
         | Source::Credential
         | Source::OwnFallback => Strategy::Reserve,
         Source::Alternative | Source::Frozen => look_first,
+        Source::UnknownCredential => Strategy::LookFirst(RecordFilter::NotOfUser),
         Source::Misfiled => Strategy::LookFirst(RecordFilter::Misfiled),
         Source::WithoutOptionalScope => Strategy::LookFirst(RecordFilter::Uncorrected),
     };

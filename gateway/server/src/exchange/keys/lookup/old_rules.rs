@@ -83,7 +83,7 @@ impl Readings {
         key: &Key,
     ) {
         let RuleOutput { rule, output, source } = rule_output;
-        let is_revocable = can_forget_a_user(context, *rule);
+        let is_revocable = credentials::can_forget_a_user(context, *rule);
         // Under the route's own rule, the mark in the owner token stops a revoked credential.
         if is_revocable && output.view.principal.is_none() && rule.old.is_some() {
             return;
@@ -148,11 +148,6 @@ impl Readings {
         }
         reading
     }
-}
-
-fn can_forget_a_user(context: &Context, rule: KeyRule<'_>) -> bool {
-    let auth = rule.scope.auth().and_then(|name| context.generation.auth(name));
-    auth.is_some_and(|auth| auth.can_forget_a_user())
 }
 
 /// The framed scope that a retry has too, and the parts that the plugin adds to it. A new form of one caller must not

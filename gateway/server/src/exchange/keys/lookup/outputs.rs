@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use oncegate_plugin_host as plugin_host;
 use oncegate_policy::matching::params_if_matching;
-use oncegate_policy::routes::{KeyRule, OldKeys, OldRuleUse};
+use oncegate_policy::routes::{FingerprintRule, KeyRule, OldKeys, OldRuleUse};
 
 use super::found_by::applies_to;
 use super::old_records::{self, Today};
@@ -154,6 +154,9 @@ pub(super) async fn all<'a>(
     }
     credentials::mark_shared_fallbacks(context, &view.headers, &mut list);
     credentials::add(context, caller, &mut list);
+    if caller.refusal_without_record.is_none() {
+        credentials::add_of_old_rules(context, &mut list);
+    }
     Ok(RuleOutputs { list, no_key, is_never_a_repeat })
 }
 
@@ -229,6 +232,23 @@ pub(crate) fn view_under(
         view.path_params = params_if_matching(path, &view.path)?;
     }
     Some(Arc::new(view))
+}
+
+/// The fingerprints that a record of `rule` may have, beginning with the rule's own. Two rules of one operation can give
+/// a request the same record, which then has the fingerprint of the first. That may be a rule which no longer applies
+/// to the request.
+pub(super) fn fingerprints_of<'a>(
+    context: &'a Context,
+    rule: KeyRule<'a>,
+) -> Vec<&'a FingerprintRule> {
+    let old_rules = context.route.old_keys(clock::wall).map(|(old, _)| old.rule());
+    let mut fingerprints = vec![rule.fingerprint];
+    for other in old_rules.chain([context.rule()]) {
+        if other.operation == rule.operation && !fingerprints.contains(&other.fingerprint) {
+            fingerprints.push(other.fingerprint);
+        }
+    }
+    fingerprints
 }
 
 /// The old rules by which this request is looked up now.

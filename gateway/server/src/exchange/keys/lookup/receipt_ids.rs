@@ -9,10 +9,9 @@ use std::time::Duration;
 use oncegate_core::Identity;
 use oncegate_policy::routes::KeyRule;
 
-use super::found_by::applies_to;
+use super::outputs::fingerprints_of;
 use super::plan::{Plan, PlannedRecord, Receipt, Receipts};
 use super::rule_output::{RuleOutput, Source};
-use crate::base::clock;
 use crate::base::fingerprint::{LargeValues, fingerprint_of};
 use crate::exchange::keys::identity::{
     DerivationSettings, KeyFormat, PluginOutput, compared_parts, derivation_of,
@@ -43,7 +42,7 @@ impl Receipts {
             }
             None => receipts.list.extend(receipt(context, context.rule(), output)),
         }
-        receipts.accept_ended_overlap(context, output);
+        receipts.accept_other_digests(context, context.rule(), output);
         receipts
     }
 
@@ -61,7 +60,8 @@ impl Receipts {
                 | Source::Frozen
                 | Source::WithoutOptionalScope
                 | Source::EarlierTenant
-                | Source::Credential => continue,
+                | Source::Credential
+                | Source::UnknownCredential => continue,
             };
             // A plugin's earlier output follows its current one, and is a key of the same kind.
             if *source != Source::Alternative {
@@ -74,8 +74,8 @@ impl Receipts {
                 }
                 receipts.list.push(Receipt { only_with, content_retention, ..receipt });
             }
-            if *source == Source::Plugins && *rule == context.rule() {
-                receipts.accept_ended_overlap(context, output);
+            if *source == Source::Plugins {
+                receipts.accept_other_digests(context, *rule, output);
             }
         }
         receipts
@@ -91,16 +91,16 @@ impl Receipts {
         plan.receipts = (!self.list.is_empty()).then_some(self);
     }
 
-    /// Also accepts the digests under the fingerprint settings of the route's overlaps. If an overlap changed only
-    /// the fingerprint, its receipts have the old digest, and stay in the upstream after it has ended.
-    fn accept_ended_overlap(&mut self, context: &Context, output: &PluginOutput) {
-        let overlaps = context.route.old_keys(clock::wall);
-        for (old, _) in overlaps.filter(|(old, _)| applies_to(old, &output.view)) {
-            self.list.extend(receipt(
-                context,
-                context.rule().with_fingerprint(&old.fingerprint),
-                output,
-            ));
+    /// Also accepts the other digests that the receipt of `rule` may have. A receipt with an old fingerprint stays in
+    /// the upstream after its overlap has ended.
+    fn accept_other_digests(
+        &mut self,
+        context: &Context,
+        rule: KeyRule<'_>,
+        output: &PluginOutput,
+    ) {
+        for other in fingerprints_of(context, rule).into_iter().skip(1) {
+            self.list.extend(receipt(context, rule.with_fingerprint(other), output));
         }
     }
 }

@@ -32,6 +32,8 @@ pub(super) enum Source {
     EarlierTenant,
     /// The current plugins, for a user's credential as its own caller. See [`super::credentials`].
     Credential,
+    /// The same under an old rule, whose authenticator may not have known the user at the first attempt.
+    UnknownCredential,
     /// The current plugins under the route's own rule, for a caller of `scope_fallback` whom an old rule verifies. Its
     /// record is marked like that of [`Self::Credential`], unless the request passes the user's record by.
     OwnFallback,
@@ -46,7 +48,11 @@ impl Source {
             | Self::EarlierTenant
             | Self::Credential
             | Self::OwnFallback => true,
-            Self::Alternative | Self::Misfiled | Self::Frozen | Self::WithoutOptionalScope => false,
+            Self::Alternative
+            | Self::Misfiled
+            | Self::Frozen
+            | Self::WithoutOptionalScope
+            | Self::UnknownCredential => false,
         }
     }
 
@@ -58,6 +64,7 @@ impl Source {
             | Self::HeldWithoutOptionalScope
             | Self::EarlierTenant
             | Self::Credential
+            | Self::UnknownCredential
             | Self::OwnFallback => true,
             Self::Plugins | Self::Alternative | Self::Frozen => false,
         }
