@@ -182,3 +182,17 @@ async fn a_refused_field_frees_the_key_only_if_the_mutation_has_no_result() {
     api.send(&text(1)).await.is_replay_of(first.is_fresh(403));
     assert_eq!(api.upstream.runs(), 2);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_refusal_that_is_too_large_to_read_does_not_free_the_key() {
+    let api = GraphqlApi::start(StoreKind::Embedded, "{ }").await;
+    let report = "x".repeat(17 << 20);
+    let partial = format!(
+        r#"{{"data":{{"pay":{{"report":"{report}","ok":null}}}},"errors":[{{"message":"no","path":["pay","ok"]}}]}}"#
+    );
+    api.upstream.next(Reply::status(403).json(&partial));
+
+    assert_eq!(api.send(&text(1)).await.status, 403);
+    assert_eq!(api.send(&text(1)).await.outcome(), Some("unknown"));
+    assert_eq!(api.upstream.runs(), 1);
+}

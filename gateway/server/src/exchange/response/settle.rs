@@ -138,6 +138,13 @@ fn takes_long(request: &Buffered, response: UpstreamResponse<'_>) -> bool {
     }
 }
 
+/// Whether a failure is JSON, and was too large to read. A refusal is small, so it may have the result of a GraphQL
+/// mutation. A low `max_answer` shows nothing.
+fn may_hide_result(head: &Parts, body: Option<&Bytes>, max_answer: usize) -> bool {
+    const REFUSAL_BYTES_MAX: usize = 64 << 10;
+    body.is_none() && max_answer >= REFUSAL_BYTES_MAX && may_have_result(head)
+}
+
 /// Asks each source about the response, and passes their opinions to `verdict`. `demand` is the proof that the
 /// `demand` module has found, if any.
 async fn decide(
@@ -183,6 +190,7 @@ async fn decide(
         if delivery == Some(Delivery::MayHaveRun)
             || plugin_result.is_none()
             || finding.has_messages()
+            || (!may_be_read && may_hide_result(head, body, guard.max_answer))
         {
             ShownExecution::Possible
         } else if !may_be_read && finding.has_result(head, body, guard.max_answer) {
