@@ -512,3 +512,19 @@ case!(on all,
         assert!(targets.iter().all(|target| target.ends_with("/id-2")), "{targets:?}");
     }
 );
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_value_of_a_scope_header_is_stored_only_for_a_probe_that_uses_it() {
+    const API_KEY: &str = "a-secret-api-key";
+    let in_hexadecimal: String = API_KEY.bytes().map(|byte| format!("{byte:02x}")).collect();
+
+    for (more, is_stored) in [("", false), ("path = \"/{scope}/{key}\"", true)] {
+        let route = route(more).set("keep_key", "true").set("scope", "{ header = \"X-Api-Key\" }");
+        let (upstream, mut store) = (Upstream::start().await, Store::start(StoreKind::Postgres));
+        let gateway = Gateway::start(&store, Policy::with(&upstream).route(route)).await;
+        upstream.next(Reply::nothing(End::Reset));
+        gateway.send(payment(KEY).header("X-Api-Key", API_KEY)).await.is_ambiguous_failure();
+
+        assert_eq!(store.postgres().dump().contains(&in_hexadecimal), is_stored, "{more}");
+    }
+}

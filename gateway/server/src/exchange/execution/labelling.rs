@@ -3,7 +3,7 @@
 
 use http::HeaderValue;
 use oncegate_core::Key;
-use oncegate_policy::routes::{Mode, ScopeSource};
+use oncegate_policy::routes::{Mode, Probe, ProbeSource, ScopeSource};
 
 use super::stage::Keyed;
 use crate::base::headers::sole_value;
@@ -19,7 +19,11 @@ pub(crate) fn label_of(keyed: &Keyed, key: &Key) -> Label {
     let keeps_key = guard.keep_key && !plan.has_no_caller();
     let kept = keeps_key.then(|| KeptKey {
         key: key.clone(),
-        scope: guard.probe.as_ref().and_then(|_| scope_of(keyed)),
+        scope: guard
+            .probe
+            .as_ref()
+            .filter(|probe| needs_scope(probe))
+            .and_then(|_| scope_of(keyed)),
         host: host_of(keyed),
     });
     let parts = &keyed.buffered.parts;
@@ -39,6 +43,15 @@ pub(crate) fn label_of(keyed: &Keyed, key: &Key) -> Label {
         kept,
         request: keeps_key.then(|| request_line(&parts.method, parts.uri.path())),
     }
+}
+
+/// A header such as `X-Api-Key` may be a secret, so its value is stored only for a probe that uses it.
+fn needs_scope(probe: &Probe) -> bool {
+    probe.headers.iter().any(|header| header.value.names_scope())
+        || match &probe.asking {
+            ProbeSource::Route(rules) => rules.path.names_scope(),
+            ProbeSource::Plugin(_) => true,
+        }
 }
 
 /// Whether the gateway sends the key to the upstream.
