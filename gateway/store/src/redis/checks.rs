@@ -71,7 +71,7 @@ pub(super) fn check(
     warnings.extend(eviction(&info, requirements.allow_eviction)?.map(StoreWarning::risk));
     warnings.extend(persistence(&info, config, requirements)?);
     warnings.extend(risks(replicas(&info, config, requirements.wait_replicas.unwrap_or(0))));
-    warnings.extend(unawaited_replicas(&info, config, requirements).map(StoreWarning::risk));
+    warnings.extend(unawaited_replicas(&info, config, requirements));
     Ok(warnings)
 }
 
@@ -298,28 +298,33 @@ fn fsync(policy: Option<&str>, delayed: &str) -> Option<StoreWarning> {
     Some(StoreWarning { kind, text })
 }
 
-/// Warns if a failover can promote a replica that no write waits for.
+/// Warns if a failover can promote a replica that no write waits for. If that lasts, and no setting accepts it, the
+/// store loses writes.
 fn unawaited_replicas(
     info: &Info<'_>,
     config: &ServerConfig,
     requirements: &Requirements,
-) -> Option<String> {
+) -> Option<StoreWarning> {
     if is_durable(info, requirements) {
         return None;
     }
+
+    let danger = "the gateway does not wait for the replicas of Redis, so a failover forgets the latest \
+                  reservations, and their operations can run twice";
     let cause = match (requirements.wait_replicas, info.replicas(), &config.wait_refusal) {
         (_, Replicas::None, _) | (Some(1..), _, _) | (None, Replicas::Acknowledging, None) => return None,
         (Some(0), _, _) => "store.wait_replicas is 0; remove that setting".to_owned(),
-        (None, _, Some(why)) => format!("Redis refuses WAIT ({why}); give the gateway's user the right +wait"),
+        (None, _, Some(why)) if requirements.allow_volatile => format!("Redis refuses WAIT ({why})"),
+        (None, _, Some(why)) => {
+            let danger = format!("{danger}: Redis refuses WAIT ({why})");
+            return Some(StoreWarning::loses_writes(&danger, "give the gateway's user the right +wait"));
+        }
         (None, Replicas::Joining, None) => "no replica has acknowledged a write yet. That ends when a new replica \
                                             has its copy. If your service hides the offsets of its replicas, set \
                                             store.wait_replicas = 1"
             .to_owned(),
     };
-    Some(format!(
-        "the gateway does not wait for the replicas of Redis, so a failover forgets the latest reservations, and \
-         their operations can run twice: {cause}"
-    ))
+    Some(StoreWarning::risk(format!("{danger}: {cause}")))
 }
 
 fn replicas(info: &Info<'_>, config: &ServerConfig, wanted: usize) -> Vec<String> {
@@ -515,10 +520,14 @@ mod tests {
     fn unsynced_writes_must_be_covered_by_a_replica_or_accepted() {
         let everysec = ServerConfig { fsync: Some("everysec".to_owned()), ..always() };
         let no_wait = ServerConfig { wait_refusal: Some("NOPERM".to_owned()), ..everysec.clone() };
+        let synced_without_wait = ServerConfig { fsync: always().fsync, ..no_wait.clone() };
         let usual = Requirements::default();
         for (replicas, config, requirements, loses) in [
             ("0", &everysec, usual, true),
             ("1", &no_wait, usual, true),
+            ("1", &synced_without_wait, usual, true),
+            ("1", &synced_without_wait, Requirements { allow_volatile: true, ..usual }, false),
+            ("0", &synced_without_wait, usual, false),
             ("1", &everysec, Requirements { wait_replicas: Some(0), ..usual }, true),
             ("1", &everysec, usual, false),
             ("0", &everysec, Requirements { wait_replicas: Some(1), ..usual }, false),
