@@ -14,3 +14,9 @@ CREATE TABLE oncegate_store (
 ALTER TABLE oncegate_store ALTER value SET STORAGE EXTERNAL,
   ALTER name SET STATISTICS 0, ALTER value SET STATISTICS 0, ALTER label SET STATISTICS 0;
 CREATE INDEX oncegate_store_kind ON oncegate_store (kind, sweep_minute);
+-- Supabase can grant each new table to the roles of its Data API, which would let anybody read the responses.
+DO $$ DECLARE api_role name; BEGIN
+  FOR api_role IN SELECT rolname FROM pg_roles WHERE rolname IN ('anon', 'authenticated') AND rolname <> current_user LOOP
+    EXECUTE format('REVOKE ALL ON oncegate_store FROM %I', api_role);
+  END LOOP;
+END $$;

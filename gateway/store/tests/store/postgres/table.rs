@@ -91,10 +91,14 @@ async fn a_table_without_its_function_gets_it_or_the_sql_is_shown() {
 }
 
 #[tokio::test]
-async fn a_table_that_anonymous_clients_may_use_draws_a_warning() {
+async fn a_new_table_is_closed_to_anonymous_clients_and_an_open_one_draws_a_warning() {
     let server = Postgres::with_settings(&[]);
     server.sql("CREATE ROLE anon; ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO anon");
     let store = open(config(&server)).await;
+    let may_read = server.sql("SELECT has_table_privilege('anon', 'oncegate_store', 'SELECT')");
+    assert_eq!(may_read.trim(), "f");
+
+    server.sql("GRANT SELECT ON oncegate_store TO anon");
     until_warned(&store, "is open to anon").await;
     server.sql(store.health().warnings[0].text.split_once("; run ").expect("SQL").1);
     until("no warning", async || store.health().warnings.is_empty().then_some(())).await;
