@@ -85,7 +85,7 @@ groups:
           runbook: docs/operations/runbook.md#oncegateretriesgetthrough
       # The other codes have their own alerts.
       - alert: OncegateProblem
-        expr: "max by (job, operation, code) (oncegate_problems{code=~\"no-.*|unlisted-.*|other-path|not-authenticated|unused-key-.*|body-cut|connections-fail|clock-differs|store-can-lose-writes\"}) > 0"
+        expr: "max by (job, operation, code) (oncegate_problems{code=~\"no-.*|unlisted-.*|other-path|not-authenticated|unused-key-.*|body-cut|connections-fail|clock-differs|store-can-lose-writes|store-at-risk|store-changed|overlap-still-needed\", severity!=\"notice\"}) > 0"
         for: 10m
         labels:
           severity: ticket

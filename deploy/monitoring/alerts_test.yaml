@@ -300,6 +300,10 @@ tests:
         values: 1x5 stale
       - series: oncegate_problems{job="oncegate", instance="a", operation="-", code="store-new", severity="notice"}
         values: 1x20
+      - series: oncegate_problems{job="oncegate", instance="a", operation="-", code="store-at-risk", severity="notice"}
+        values: 1x20
+      - series: oncegate_problems{job="oncegate", instance="b", operation="-", code="store-changed", severity="warning"}
+        values: 1x20
     alert_rule_test:
       - eval_time: 12m
         alertname: OncegateProblem
@@ -307,6 +311,10 @@ tests:
           - exp_labels: {job: oncegate, operation: pay, code: no-key, severity: ticket}
             exp_annotations:
               summary: "A gateway has reported the problem no-key for ten minutes."
+              runbook: docs/operations/runbook.md#oncegateproblem
+          - exp_labels: {job: oncegate, operation: "-", code: store-changed, severity: ticket}
+            exp_annotations:
+              summary: "A gateway has reported the problem store-changed for ten minutes."
               runbook: docs/operations/runbook.md#oncegateproblem
 
   # Two in a hundred executions came under a fresh key for the same request.
