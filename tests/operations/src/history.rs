@@ -199,11 +199,12 @@ impl History {
         })
     }
 
-    /// Whether any route has enforced this rule, for any request.
-    pub(crate) fn was_enforced(&self, old: &Rule) -> bool {
+    /// The rules that routes have enforced, for any request, and that `old` repeats.
+    pub(crate) fn enforced_versions(&self, old: &Rule) -> Vec<&Rule> {
         let routes = self.deployments.iter().flat_map(|deployment| &deployment.policy.routes);
-        let mut guards = routes.filter_map(|route| route.guard.as_ref());
-        guards.any(|guard| !guard.is_shadow && old.repeats(&guard.rule))
+        let guards = routes.filter_map(|route| route.guard.as_ref());
+        let enforced = guards.filter(|guard| !guard.is_shadow && old.repeats(&guard.rule));
+        enforced.map(|guard| &guard.rule).collect()
     }
 }
 

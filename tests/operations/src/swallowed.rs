@@ -290,11 +290,15 @@ fn standing(history: &History, attempt: &Attempt, lookup: &Lookup<'_>) -> Option
         return Some(Exception::OtherSpelling);
     }
     let own = &history.guard_of(attempt)?.rule;
-    if history.was_enforced(old) {
-        return (!old.can_mistake(own)).then_some(Exception::WiderOverlap);
+    let served = history.enforced_versions(old);
+    if !served.is_empty() && !old.can_mistake(own) {
+        return Some(Exception::WiderOverlap);
     }
+
+    // A first `scope_fallback` is growth. Another one makes another rule.
+    let has_served = served.iter().any(|it| it.fallback.is_empty() || it.fallback == old.fallback);
     let has_open_overlap = history.deployments.iter().any(|earlier| earlier.has_open_overlap);
-    has_open_overlap.then_some(Exception::OverlapAsWritten)
+    (has_open_overlap && !has_served).then_some(Exception::OverlapAsWritten)
 }
 
 /// Whether the old rule has had the request's host and method, with another spelling of its path.

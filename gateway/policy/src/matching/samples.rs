@@ -97,6 +97,20 @@ impl Samples {
                 regions.push(Region { matcher: other.matcher.clone(), is_variant: false });
             }
         }
+        // A filter with `variants` matches every spelling for its host and methods, so each of those needs a sample.
+        if route.has_variants {
+            let places: BTreeSet<_> = regions
+                .iter()
+                .map(|it| (it.matcher.host.clone(), it.matcher.methods.clone()))
+                .collect();
+            for (host, methods) in places {
+                regions.extend(route_spellings.iter().cloned().map(|mut spelling| {
+                    (spelling.matcher.host, spelling.matcher.methods) =
+                        (host.clone(), methods.clone());
+                    spelling
+                }));
+            }
+        }
         regions.sort_by_key(|region| region.is_variant);
         let mut samples = Self::default();
         regions.iter().for_each(|region| samples.add(region.clone(), &is_taken));

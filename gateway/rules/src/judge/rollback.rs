@@ -8,7 +8,7 @@ use super::case::Case;
 use super::verdict::OldRule;
 use crate::history::EarlierRoute;
 use crate::route::Overlap;
-use crate::rule::Part;
+use crate::rule::{Part, Rule};
 use crate::stored::records_made::RecordKinds;
 
 impl Case<'_, '_> {
@@ -44,6 +44,7 @@ impl Case<'_, '_> {
         let has_found_all = |overlap: &Overlap| {
             let missed = RecordKinds::missed_by_overlap(overlap.position);
             own.finds_records_of(&overlap.rule)
+                && is_kept_as_promised(&overlap.rule, [own, newer])
                 && !records.of_route(&newer.operation).intersects(missed)
                 && (records.is_complete || route.policy.last_use(self.now) < overlap.until)
         };
@@ -73,4 +74,15 @@ impl Case<'_, '_> {
         let records = &route.policy.records;
         !records.is_complete || records.of_route(&route.rules.own.operation).intersects(kinds)
     }
+}
+
+/// Whether an overlap has kept its records for as long as both `routes` promise. That of a derived key may have a
+/// shorter retention. An unknown retention counts as long enough.
+fn is_kept_as_promised(overlap: &Rule, routes: [&Rule; 2]) -> bool {
+    routes.iter().any(|route| {
+        overlap
+            .retention
+            .zip(route.retention)
+            .is_none_or(|(kept, promised)| kept.usual >= promised.usual)
+    })
 }

@@ -494,3 +494,82 @@ fn a_retry_without_a_caller_is_not_refused_as_a_revoked_user_after_two_changes()
         world.expect_replay(request).await;
     });
 }
+
+#[test]
+fn a_return_to_a_derived_key_keeps_the_longer_retention_that_the_route_has_got() {
+    case(async |world| {
+        let derived = guard(&[KeySource::Content], ACCOUNT, &[]);
+        world.serve(Guard { retention: 10 * MINUTE, ..derived.clone() }).await;
+        world.store_other_request().await;
+        world.serve(guard(&[KeySource::KeyHeader], ACCOUNT, &[])).await;
+        world.expect_execution(REQUEST).await;
+        world.pass(15 * MINUTE).await;
+
+        world.serve(derived).await;
+        world.expect_replay(REQUEST).await;
+    });
+}
+
+#[test]
+fn a_machine_keeps_its_record_after_a_return_to_a_policy_that_refuses_its_token() {
+    case(async |world| {
+        let first = guard(&[KeySource::KeyHeader], users(0), &[]);
+        world.serve(first.clone()).await;
+        world.store_other_request().await;
+        world.serve(guard(&[KeySource::KeyHeader], Scope::Partners, &[])).await;
+        world.expect_execution(GUEST).await;
+
+        world.serve(first).await;
+        world.expect_replay(GUEST).await;
+    });
+}
+
+#[test]
+fn a_route_with_variants_takes_over_some_spellings_from_a_route_for_one_host() {
+    case(async |world| {
+        let with_variants = |scope| {
+            let mut route = route("/pay", Some(guard(&[KeySource::OrderId], scope, &[])));
+            route.pattern = Pattern { methods: &[], has_variants: true, ..route.pattern };
+            route
+        };
+        let mut other = guard(&[KeySource::KeyHeader], ACCOUNT, &[]);
+        other.rule.operation = "other".to_owned();
+        let mut for_host = route("/{resource}", Some(other));
+        for_host.pattern.host = Some(REQUEST.endpoint.host);
+        let request =
+            Request { endpoint: Endpoint { path: "/pay/", ..REQUEST.endpoint }, ..REQUEST };
+
+        world.serve_routes(vec![with_variants(ACCOUNT), for_host]).await;
+        world.expect_execution(request).await;
+        world.serve_routes(vec![with_variants(Scope::Partners)]).await;
+        world.expect_replay(request).await;
+    });
+}
+
+#[test]
+fn a_revoked_credential_does_not_run_again_as_the_user_of_an_old_rule() {
+    case(async |world| {
+        let with_scope = |scope| guard(&[KeySource::KeyHeader], scope, &[Credential::ApiKey]);
+        world.serve(with_scope(Scope::Members)).await;
+        world.expect_execution(REQUEST).await;
+        world.serve(with_scope(users(0))).await;
+        world.expect_other_execution(Request { key: Some(8), api_key: None, ..REQUEST }).await;
+
+        world.serve(with_scope(Scope::Members)).await;
+        assert_eq!(world.attempt(REVOKED).await, Outcome::Refused);
+    });
+}
+
+#[test]
+fn a_guest_who_takes_over_leaves_no_record_unknown() {
+    case(async |world| {
+        let fallback = [Credential::Authorization, Credential::Cart];
+        let by_content = guard(&[KeySource::Content], users(0), &fallback);
+        world.serve(Guard { has_receipts: true, ..by_content }).await;
+        world.store_other_request().await;
+        world.lose_responses_to(GUEST).await;
+
+        world.expect_response_from_receipt(GUEST).await;
+        assert_eq!(world.members[0].node.resolve_unknown().await, 0, "{}", world.log);
+    });
+}

@@ -95,6 +95,8 @@ pub(crate) async fn plan(input: Input<'_>) -> Result<Plan, NoKey> {
     };
     plan.may_be_held_by_tenant = tenants::may_be_held(context, &input.caller.tenant);
     plan.may_be_held_by_user = matches!(input.caller.credential, CredentialRole::Caller(_));
+    plan.may_be_revoked =
+        plan.may_be_held_by_user && credentials::can_forget_a_user(context, context.rule());
     if input.caller.refusal_without_record.is_some() {
         // This request may only get an existing record and is never sent upstream, so it must not take over a
         // record.

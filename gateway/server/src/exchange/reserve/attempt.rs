@@ -464,6 +464,9 @@ impl<'a> Attempt<'a> {
             let written_for = old_rules::written_for(context, plan, label);
             if conflict::is_left_over(planned, &record, label, clock::now()) {
                 Action::Replace(Evidence::OperatorForgets)
+            } else if planned.is_of_all_guests && self.continues(&verdict, label) {
+                // Other guests pass this record by. If its own guest did too, its outcome would stay unknown.
+                Action::Respond(verdict)
             } else {
                 conflict::judge(plan, planned, verdict, &record, label, written_for, clock::now())
             }
@@ -497,6 +500,13 @@ impl<'a> Attempt<'a> {
         Ok(action)
     }
 
+    /// Whether a record is unknown, and belongs to an execution of which this attempt has taken over another record.
+    fn continues(&self, verdict: &ReserveVerdict, label: Option<&Label>) -> bool {
+        let Some(serial) = label.and_then(|label| label.serial) else { return false };
+        matches!(verdict, ReserveVerdict::Unknown { .. })
+            && self.takeovers.iter().any(|takeover| takeover.serial == Some(serial))
+    }
+
     /// The label of a record that has refused the request. The store is asked only if the label can matter.
     async fn label_at(
         &self,
@@ -509,7 +519,8 @@ impl<'a> Attempt<'a> {
         let is_of_subject = planned.access == Access::Closed(Unproven::OtherToken);
         let plan = &self.keyed.plan;
         let may_be_of_account = plan.has_optional_scope() && is_superseded(&record.claim.owner);
-        if !is_completed && !is_of_subject && !may_be_of_account && plan.readings.is_none() {
+        let may_be_compared = plan.readings.is_some() || !self.takeovers.is_empty();
+        if !is_completed && !is_of_subject && !may_be_of_account && !may_be_compared {
             return Ok(None);
         }
         let found = label::of(store, identity, record).await?;

@@ -20,6 +20,7 @@ use super::outputs::{RuleOutputs, fingerprints_of};
 use super::plan::{Access, Plan, PlannedRecord, Readings, Receipts, Role};
 use super::rule_output::{RuleOutput, Source};
 use super::unverified::{self, ClosedRecord};
+use crate::auth::MACHINE_PREFIX;
 use crate::base::fingerprint::{LargeValues, fingerprint_of, has_large_value};
 use crate::base::owner::TokenSuffix;
 use crate::base::pass_reason::PassReason;
@@ -454,7 +455,9 @@ impl Candidates {
                     readings.add(context, settings, rule_output, &current.key);
                 }
                 self.primary = Some(identity);
-                self.found_by.add(context.guard(), *rule, output.plugin);
+                if !was_refused_as_machine(*rule, output) {
+                    self.found_by.add(context.guard(), *rule, output.plugin);
+                }
                 // The route's own rule comes last, and resets this to `None`.
                 self.protected_until =
                     rule.old.and_then(|old| self.protected_until.max(Some(old.until)));
@@ -484,6 +487,14 @@ impl Candidates {
             | Source::UnknownCredential => {}
         }
     }
+}
+
+/// An old rule also gives a record to a machine token that its own policy refuses, for lack of `scope_fallback`. A
+/// return to that policy would not find the record.
+fn was_refused_as_machine(rule: KeyRule<'_>, output: &PluginOutput) -> bool {
+    let principal = output.view.principal.as_deref();
+    rule.old.is_some_and(|old| old.fallback().is_empty())
+        && principal.is_some_and(|principal| principal.starts_with(MACHINE_PREFIX))
 }
 
 /// The `retention` and `refuse_for` of a record that is listed twice. The route's own rule comes last, and decides.

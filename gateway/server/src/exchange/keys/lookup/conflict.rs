@@ -75,6 +75,13 @@ pub(crate) fn judge(
     let has_other_record = match planned.is_by_other_caller {
         // The two attempts may have different keys under the current rule, so only this record joins them.
         true if planned.is_old_scope && written_for.is_retry(planned) => false,
+        // The route's authenticator may have known the first attempt's user, who has no record under the old rule.
+        true if plan.may_be_revoked
+            && planned.role == Role::Own
+            && !written_for.is_retry(planned) =>
+        {
+            false
+        }
         true => owner::is_superseded(&record.claim.owner),
         false => owner::is_by_corrected_rule(&record.claim.owner),
     };

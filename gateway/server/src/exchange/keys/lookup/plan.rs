@@ -47,6 +47,8 @@ pub(crate) struct Plan {
     pub(crate) may_be_held_by_tenant: bool,
     /// Whether the caller is a credential, whose records a user may be holding. See [`super::credentials`].
     pub(crate) may_be_held_by_user: bool,
+    /// Whether that credential may have been revoked since a user has sent it.
+    pub(crate) may_be_revoked: bool,
     /// The suffix for the owner tokens of its reservations, which tells the kind of key.
     pub(crate) mark: TokenSuffix,
     /// The receipts to send, on a route whose upstream keeps receipts.
@@ -215,6 +217,7 @@ impl Plan {
             found_by: FoundBy::default(),
             may_be_held_by_tenant: false,
             may_be_held_by_user: false,
+            may_be_revoked: false,
             mark: if is_derived { TokenSuffix::Derived } else { TokenSuffix::Sent },
             receipts: None,
             readings: None,
