@@ -108,8 +108,12 @@ pub(crate) fn write_policy(catalogue: &Catalogue, folder: &Path) {
 pub(crate) fn with_release(launch: Launch, release: &Release) -> Launch {
     let program = release.program();
     let cache = program.with_file_name("compiled-plugins");
+    let launch = launch.program(&program);
+    // The cache of 0.1.0 has no secret of its own.
+    if release.is_before("0.2.0") {
+        return launch;
+    }
     launch
-        .program(&program)
         .env("ONCEGATE_PLUGIN_CACHE__SECRET", SECRET)
         .env("ONCEGATE_PLUGIN_CACHE__DIRECTORY", &cache.to_string_lossy())
 }

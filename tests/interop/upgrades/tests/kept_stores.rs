@@ -8,9 +8,6 @@ use oncegate_upgrades::release::Release;
 /// Every kept store has more kinds than this.
 const KINDS_MIN: usize = 150;
 
-/// The first release whose streams, receipts in doubt and guests are kept.
-const FEATURES_KEPT_SINCE: &str = "0.5.0";
-
 /// Runs a check for each of these releases, and fails with all kinds that do not pass.
 async fn check(releases: Vec<Release>, check: impl AsyncFn(Fixtures) -> (usize, Vec<String>)) {
     assert!(!releases.is_empty());
@@ -73,8 +70,7 @@ async fn sealed_records_under_two_secrets_are_filed_as_releases_filed_them() {
 async fn check_features(setup: &str) {
     let mut failures = Vec::new();
     for release in Release::all() {
-        if release.is_before(FEATURES_KEPT_SINCE) || setup == "postgres" && !release.has_postgres()
-        {
+        if setup == "postgres" && !release.has_postgres() {
             continue;
         }
         let (passed, failed) = features::retry_kept(&release, setup).await;
