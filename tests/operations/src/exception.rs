@@ -51,6 +51,7 @@ exceptions! {
     EqualKeys: "reference/overlaps.md", "One rule's key can equal another's.";
     WiderOverlap: "reference/overlaps.md", "Such an overlap grows if you later give its route more requests";
     OverlapAsWritten: "reference/overlaps.md", "It then applies as it is written, although its rule has never served.";
+    TriedVersionKept: "reference/overlaps.md", "The overlap has the rule as it has served last";
     OtherSpelling: "reference/overlaps.md", "An old rule can also apply to its path in another letter case";
     MachineUnderOldRule: "reference/overlaps.md", "An old rule with an authenticator also applies to machine tokens";
     TenantAdded: "reference/scopes.md", "Until it expires, it matches requests for every tenant of its user.";
@@ -62,6 +63,7 @@ exceptions! {
     RefusedByOldAuthenticator: "reference/overlaps.md", "if neither rule lists its header in `scope_fallback`";
     Revoked: "reference/scopes.md", "A retry with the revoked credential finds that record, and gets the authenticator's refusal.";
     CredentialBecameScope: "reference/scopes.md", "a retry that finds only the credential's record gets 422";
+    HeldForTenant: "reference/overlaps.md", "A request in which an old rule finds such a record can get 422";
     RecordOfUser: "reference/overlaps.md", "A caller of the route's `scope_fallback` who finds such a record gets 401";
     WrongSignature: "reference/overlaps.md", "with a wrong signature, the request is refused";
     Occupied: "reference/overlaps.md", "No request runs without a record of its own.";

@@ -155,6 +155,16 @@ impl History {
         Self::originals_among(guards, old, &attempt.request)
     }
 
+    /// Whether a route in shadow mode had exactly this old rule as its own, for the request's endpoint.
+    pub(crate) fn was_tried(&self, old: &Rule, attempt: &Attempt) -> bool {
+        let endpoint = attempt.request.endpoint;
+        let mut guards =
+            self.policies_until(attempt).filter_map(|policy| policy.guard_for(endpoint));
+        guards.any(|guard| {
+            guard.is_shadow && old.repeats(&guard.rule) && old.fallback == guard.rule.fallback
+        })
+    }
+
     fn policies_until(&self, attempt: &Attempt) -> impl Iterator<Item = &Policy> {
         let earlier = self.deployments.iter().filter(|deployment| deployment.began <= attempt.at);
         earlier.map(|deployment| &deployment.policy)

@@ -60,6 +60,9 @@ pub(crate) fn judge_conflict(history: &History, attempt: &Attempt) -> Verdict {
             Outcome::Mismatch if finds_record_of_credential(history, other, attempt) => {
                 Some(Verdict::Excepted(Exception::CredentialBecameScope))
             }
+            Outcome::Mismatch if finds_record_held_for_tenant(history, other, attempt) => {
+                Some(Verdict::Excepted(Exception::HeldForTenant))
+            }
             Outcome::Held if !other.is_unknown() => continue,
             Outcome::Held if is_retry => Some(Verdict::Kept),
             Outcome::Held if may_share_record(history, other, attempt) => {
@@ -112,6 +115,28 @@ fn is_occupied(history: &History, first: &Attempt, attempt: &Attempt) -> bool {
         own.as_ref().is_none_or(|own| *own == read.identity)
             && history.lookups(first).iter().any(is_held)
             && writers.iter().any(|it| is_apart_for_writer(history, it, attempt, &read.identity))
+    })
+}
+
+fn has_fewer_claims(caller: &Caller, other: &Caller) -> bool {
+    let (Caller::User { tenant: fewer, .. }, Caller::User { tenant: all, .. }) = (caller, other)
+    else {
+        return false;
+    };
+    fewer != all && (0..all.len()).any(|claims| restricted(*all, claims) == *fewer)
+}
+
+/// Whether an old rule gives `attempt` the record that `first` holds for an earlier setting `tenant`.
+fn finds_record_held_for_tenant(history: &History, first: &Attempt, attempt: &Attempt) -> bool {
+    let all_read = history.lookups(attempt);
+    history.lookups(first).iter().any(|written| {
+        let is_held = |read: &Lookup<'_>| {
+            read.until.is_some()
+                && has_fewer_claims(&read.identity.caller, &written.identity.caller)
+                && without_details(&written.identity) == without_details(&read.identity)
+                && is_by_fewer_claims(history, &written.identity, &read.identity, true)
+        };
+        is_alive(history, first, written, attempt) && all_read.iter().any(is_held)
     })
 }
 
@@ -293,6 +318,9 @@ fn standing(history: &History, attempt: &Attempt, lookup: &Lookup<'_>) -> Option
     let served = history.enforced_versions(old);
     if !served.is_empty() && !old.can_mistake(own) {
         return Some(Exception::WiderOverlap);
+    }
+    if !served.is_empty() && history.was_tried(old, attempt) {
+        return Some(Exception::TriedVersionKept);
     }
 
     // A first `scope_fallback` is growth. Another one makes another rule.

@@ -42,9 +42,13 @@ pub(crate) fn judge_refusal(history: &History, attempt: &Attempt) -> Verdict {
     if request.signature == Signature::Wrong && running.any(|old| old.rule.verifies_signatures()) {
         return Verdict::Excepted(Exception::WrongSignature);
     }
-    if guard.rule.protects(request) {
+    // The authenticators run first, so this does not depend on which rule finds the key.
+    let by_fallback = || {
         let exception = refusal_of_fallback(history, guard, attempt);
-        return exception.map_or(Verdict::Broken(Fault::DeadEnd), Verdict::Excepted);
+        exception.map_or(Verdict::Broken(Fault::DeadEnd), Verdict::Excepted)
+    };
+    if guard.rule.protects(request) {
+        return by_fallback();
     }
     let needs_caller = guard.rule.scope.has_authenticator() && guard.rule.caller(request).is_none();
     let verdict = |first: &Attempt| {
@@ -58,7 +62,7 @@ pub(crate) fn judge_refusal(history: &History, attempt: &Attempt) -> Verdict {
         } else if needs_caller && !history.lookups(first).iter().any(is_of_verified_caller) {
             Verdict::Excepted(Exception::NotAuthenticated)
         } else {
-            Verdict::Broken(Fault::DeadEnd)
+            by_fallback()
         }
     };
     executions_before(history, attempt).map(verdict).max().unwrap_or(Verdict::Kept)
@@ -187,7 +191,7 @@ fn excuse_of_removal(
     forwarding().any(|later| began_on_empty_store(history, later)).then_some(Exception::EmptyStore)
 }
 
-/// Whether `later` has the routes of the policy that was the last before it not to enforce this endpoint.
+/// Whether `later` has the routes of the policy that was the last before it to forward this endpoint.
 fn undoes_new_guard(history: &History, later: &Deployment, endpoint: Endpoint) -> bool {
     let is_before_guard = |earlier: &&Deployment| {
         // A policy without any guard may be that of another service.
@@ -199,7 +203,9 @@ fn undoes_new_guard(history: &History, later: &Deployment, endpoint: Endpoint) -
     let end_of =
         |earlier: &Deployment| earlier.ended.map_or(later.began, |end| end.min(later.began));
     let without_guard = || history.deployments.iter().filter(is_before_guard);
-    let last_end = without_guard().map(end_of).max();
+    // A policy that has no route for the endpoint may have served since the guard was added.
+    let with_route = without_guard().filter(|earlier| earlier.policy.route_for(endpoint).is_some());
+    let last_end = with_route.map(end_of).max();
     without_guard().any(|earlier| {
         Some(end_of(earlier)) == last_end && earlier.policy.has_routes_of(&later.policy)
     })
@@ -351,8 +357,13 @@ fn excuse_of_deployment(
     let own = &history.deployments[first.deployment];
     let guard = later.policy.guard_for(first.request.endpoint)?;
     let identity = guard.rule.identity(&first.request);
-    if std::ptr::eq(later, own) || identity.as_ref() == Some(&lookup.identity) {
+    if std::ptr::eq(later, own) {
         return None;
+    }
+    if identity.as_ref() == Some(&lookup.identity) {
+        let is_rollback = later.file < own.file && guard.rule != *lookup.rule;
+        let has_other_identity = identity != guard.rule.identity(&retry.request);
+        return (is_rollback && has_other_identity).then_some(Exception::RolledBack);
     }
     if guard.forgets {
         return Some(Exception::Forgotten);

@@ -204,11 +204,11 @@ impl Samples {
         let mut filters = Vec::new();
         while let Some(first) = uncovered.pop() {
             // A filter with this `matching` and the exceptions that it needs, and its score. Lower is better: first
-            // the unwanted samples that still pass, then the wanted ones that do not, then the exceptions, and then
-            // the variants that pass without being wanted.
+            // the unwanted samples that still pass, of which variants count least, then the wanted ones that do not,
+            // then the exceptions, and then the variants that pass without being wanted.
             let filter_for = |matching: Option<&RequestPattern>| {
                 let mut filter = RequestFilter { matching: matching.cloned(), ..base.clone() };
-                let mut too_many = 0;
+                let (mut too_many, mut too_many_variants) = (0, 0);
                 for sample in &unwanted {
                     if !sample.is_in(&filter) {
                         continue;
@@ -218,12 +218,13 @@ impl Samples {
                         .find(|exception| sample.matches(exception) && !first.matches(exception))
                     {
                         Some(exception) => filter.except.push((*exception).clone()),
+                        None if sample.is_variant => too_many_variants += 1,
                         None => too_many += 1,
                     }
                 }
                 let too_few = uncovered.iter().filter(|sample| !sample.is_in(&filter)).count();
                 let needless = others.clone().filter(|(_, sample)| sample.is_in(&filter)).count();
-                ((too_many, too_few, filter.except.len(), needless), filter)
+                ((too_many, too_many_variants, too_few, filter.except.len(), needless), filter)
             };
             let containing = patterns.iter().filter(|pattern| first.matches(pattern)).map(Some);
             let best = [None]

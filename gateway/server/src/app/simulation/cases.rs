@@ -561,15 +561,59 @@ fn a_revoked_credential_does_not_run_again_as_the_user_of_an_old_rule() {
 }
 
 #[test]
-fn a_guest_who_takes_over_leaves_no_record_unknown() {
-    case(async |world| {
-        let fallback = [Credential::Authorization, Credential::Cart];
-        let by_content = guard(&[KeySource::Content], users(0), &fallback);
-        world.serve(Guard { has_receipts: true, ..by_content }).await;
-        world.store_other_request().await;
-        world.lose_responses_to(GUEST).await;
+fn a_retry_that_takes_over_leaves_no_record_of_its_execution_unknown() {
+    let of_guests = [Credential::Authorization, Credential::Cart];
+    let with_second_record = [
+        (guard(&[KeySource::Content], users(0), &of_guests), GUEST),
+        (guard(&[KeySource::KeyHeader], Scope::Members, &[Credential::ApiKey]), REQUEST),
+    ];
+    for (guard, request) in with_second_record {
+        case(async |world| {
+            world.serve(Guard { has_receipts: true, ..guard }).await;
+            world.store_other_request().await;
+            world.lose_responses_to(request).await;
 
-        world.expect_response_from_receipt(GUEST).await;
-        assert_eq!(world.members[0].node.resolve_unknown().await, 0, "{}", world.log);
+            world.expect_response_from_receipt(request).await;
+            assert_eq!(world.members[0].node.resolve_unknown().await, 0, "{}", world.log);
+        });
+    }
+}
+
+#[test]
+fn a_resolved_outcome_has_the_retention_of_each_old_rule_that_protects_it() {
+    case(async |world| {
+        let with = |key, retention| Guard { retention, ..guard(&[key], ACCOUNT, &[]) };
+        world.serve(with(KeySource::Content, 3 * DAY)).await;
+        world.store_other_request().await;
+        world.serve(with(KeySource::OrderId, 10 * MINUTE)).await;
+        world.serve(with(KeySource::KeyHeader, 3 * DAY)).await;
+
+        let of_old_client = Request { key: None, ..REQUEST };
+        world.lose_responses_to(of_old_client).await;
+        assert_eq!(world.members[0].node.resolve_unknown().await, 2);
+        world.pass(DAY).await;
+        assert_eq!(world.attempt(of_old_client).await, Outcome::Held);
+    });
+}
+
+#[test]
+fn an_old_rule_that_had_only_a_variant_gets_no_other_path() {
+    case(async |world| {
+        let mut orders = route("/orders/{*rest}", Some(guard(&[KeySource::Content], ACCOUNT, &[])));
+        orders.pattern.methods = &[];
+        let mut rest = route("/{*rest}", Some(guard(&[KeySource::KeyHeader], ACCOUNT, &[])));
+        rest.pattern.methods = &["POST", "PUT"];
+        rest.guard.as_mut().expect("a guard").rule.operation = "other".to_owned();
+        let open = route("/{resource}", None);
+        let mut wider = open.clone();
+        wider.pattern.methods = &["POST", "PUT"];
+        let to = |method, path| Endpoint { method, path, ..REQUEST.endpoint };
+
+        world.serve_routes(vec![orders.clone(), wider, rest.clone()]).await;
+        world.expect_execution(Request { endpoint: to("PUT", "/pay/"), ..REQUEST }).await;
+        world.serve_routes(vec![orders, open, rest]).await;
+
+        let overlaps = &world.file.routes[2].overlaps;
+        assert_eq!(overlaps[0]["match"]["path"], "/orders", "{}", world.log);
     });
 }

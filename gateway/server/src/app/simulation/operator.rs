@@ -208,9 +208,10 @@ impl World<'_> {
         // The earlier route has gone, so the routes that would forward the requests get a guard.
         if !has_earlier_route {
             file = wanted.clone();
-            for entry in file.routes.iter_mut().filter(|entry| entry.route.guard.is_none()) {
+            let unguarded = file.routes.iter_mut().filter(|entry| entry.route.guard.is_none());
+            for (position, entry) in unguarded.enumerate() {
                 let guard = entry.route.guard.insert(edits::guard_in_shadow_mode(random));
-                guard.rule.operation = format!("ending-{}", entry.id % 1000);
+                guard.rule.operation = format!("ending-{}-{position}", entry.id % 1000);
             }
         }
 

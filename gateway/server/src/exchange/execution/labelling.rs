@@ -10,7 +10,8 @@ use crate::base::headers::sole_value;
 use crate::exchange::keys::lookup::old_rules;
 use crate::records::label::{KeptKey, Label, key_digest, kind_digest, request_line};
 
-/// The label of this request, if it is sent with `key`. All records of one execution get the same label.
+/// The label of this request, if it is sent with `key`. All records of one execution get this label, but an old
+/// rule may give its record a longer `retention`.
 pub(crate) fn label_of(keyed: &Keyed, key: &Key) -> Label {
     let context = &keyed.buffered.context;
     let plan = &keyed.plan;

@@ -363,6 +363,8 @@ impl<'a> Attempt<'a> {
         let sent_at = Instant::now();
         let mut backoff = BACKOFF;
         let mut may_be_applied = false;
+        // A resolved outcome is kept for the label's retention, and an old rule may promise a longer one.
+        self.label.retention = planned.retention.max(keyed.plan.primary.retention);
         let result = loop {
             let label = self.label.to_stored();
             let error = match store.reserve(&identity, event.clone(), Some(label)).await {
@@ -464,8 +466,11 @@ impl<'a> Attempt<'a> {
             let written_for = old_rules::written_for(context, plan, label);
             if conflict::is_left_over(planned, &record, label, clock::now()) {
                 Action::Replace(Evidence::OperatorForgets)
-            } else if planned.is_of_all_guests && self.continues(&verdict, label) {
-                // Other guests pass this record by. If its own guest did too, its outcome would stay unknown.
+            } else if planned.superseded.is_some()
+                && matches!(verdict, ReserveVerdict::Unknown { .. })
+                && self.takeovers.iter().any(|takeover| takeover.continues(&record))
+            {
+                // Other requests pass such a record by. If its own retry did too, its outcome would stay unknown.
                 Action::Respond(verdict)
             } else {
                 conflict::judge(plan, planned, verdict, &record, label, written_for, clock::now())
@@ -500,13 +505,6 @@ impl<'a> Attempt<'a> {
         Ok(action)
     }
 
-    /// Whether a record is unknown, and belongs to an execution of which this attempt has taken over another record.
-    fn continues(&self, verdict: &ReserveVerdict, label: Option<&Label>) -> bool {
-        let Some(serial) = label.and_then(|label| label.serial) else { return false };
-        matches!(verdict, ReserveVerdict::Unknown { .. })
-            && self.takeovers.iter().any(|takeover| takeover.serial == Some(serial))
-    }
-
     /// The label of a record that has refused the request. The store is asked only if the label can matter.
     async fn label_at(
         &self,
@@ -519,8 +517,7 @@ impl<'a> Attempt<'a> {
         let is_of_subject = planned.access == Access::Closed(Unproven::OtherToken);
         let plan = &self.keyed.plan;
         let may_be_of_account = plan.has_optional_scope() && is_superseded(&record.claim.owner);
-        let may_be_compared = plan.readings.is_some() || !self.takeovers.is_empty();
-        if !is_completed && !is_of_subject && !may_be_of_account && !may_be_compared {
+        if !is_completed && !is_of_subject && !may_be_of_account && plan.readings.is_none() {
             return Ok(None);
         }
         let found = label::of(store, identity, record).await?;
@@ -543,7 +540,7 @@ impl<'a> Attempt<'a> {
     ) -> Result<Option<ReserveVerdict>, ReserveError> {
         let keyed = self.keyed;
         let identity = planned.identity;
-        let takeover = receipts::takeover(keyed, planned, !self.takeovers.is_empty()).await;
+        let takeover = receipts::takeover(keyed, planned, &self.takeovers).await;
         let takeover = takeover.map_err(|error| {
             log_store_error(keyed, &identity, "peek", &error);
             ReserveError::of(&error)
@@ -552,9 +549,9 @@ impl<'a> Attempt<'a> {
         // The execution stays resendable, even if this gateway does not know its handler. But the token cannot
         // change once another record has it.
         self.is_resendable |=
-            takeover.has_record && self.to_release.iter().all(|(other, _)| *other == identity);
+            takeover.has_record() && self.to_release.iter().all(|(other, _)| *other == identity);
         // The execution is still that of the first attempt. Any retry that its writer would recognise must find it.
-        if takeover.has_record && self.takeovers.is_empty() {
+        if takeover.has_record() && self.takeovers.is_empty() {
             self.label.provenance = takeover.provenance;
         }
         let serial = std::mem::replace(&mut self.label.serial, takeover.serial);
@@ -593,6 +590,7 @@ impl<'a> Attempt<'a> {
         self.note_kinds(&records);
 
         let lease = lease(context.guard());
+        self.label.retention = self.keyed.plan.primary.retention;
         // A record that was taken over keeps its serial, and new records have this attempt's. If any record has
         // none, the list is empty.
         let new_serial = (self.takeovers.len() < records.len()).then_some(self.label.serial);
