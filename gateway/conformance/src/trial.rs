@@ -143,7 +143,7 @@ impl<'a> Trial<'a> {
         self.setting.description
     }
 
-    /// Whether requests are listed only, so that answers mean nothing.
+    /// Whether requests are listed only, so that responses mean nothing.
     pub fn is_dry(&self) -> bool {
         self.setting.dry
     }

@@ -265,8 +265,8 @@ impl Rules {
 }
 
 impl CheckedResolve {
-    /// Completes the reservation `fence`. That needs no evidence, because nothing runs again. Without an
-    /// answer, the record keeps only the status.
+    /// Completes the reservation `fence`. That needs no evidence, because nothing runs again. Without a
+    /// response, the record keeps only the status.
     pub fn completed(
         fence: Option<Fence>,
         status: u16,

@@ -1,7 +1,7 @@
 //! What a response of the upstream means for its key: store the response, release the key so that a retry runs,
 //! or treat the outcome as unknown.
 
-/// The meaning of an upstream answer, as decided by its status, a table or a plugin.
+/// The meaning of an upstream response, as decided by its status, a table or a plugin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Meaning {
     /// The response is final: store it and replay it.

@@ -40,7 +40,7 @@ pub struct StoredResponse {
     pub body: Vec<u8>,
 }
 
-/// Why an outcome is unknown. Logs, metrics and answers use the strings of
+/// Why an outcome is unknown. Logs, metrics and responses use the strings of
 /// [`UnknownReason::as_str`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum UnknownReason {

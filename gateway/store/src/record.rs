@@ -15,9 +15,9 @@
 //! 75  moment       8      c, d: when the lease ends; k, t, u, x: when the state began
 //! 83  status       2      t: the upstream's status; else 0
 //! 85  reason       1      t, u: its code below; else 0
-//! 86  has answer   1      0 or 1; always 1 for k, maybe 1 for u
+//! 86  has response 1      0 or 1; always 1 for k, maybe 1 for u
 //! 87  refuse for   8      version 2 only: microseconds, for how long an expired key is refused
-//! 87  answer              (at 95 in version 2) version 1, status 2, headers (count, then name and value each with
+//! 87  response            (at 95 in version 2) version 1, status 2, headers (count, then name and value each with
 //!                         its length), body with its length; lengths are LEB128. Or version 2:
 //!                         a sealed response, all the rest is its envelope
 //! ```

@@ -1,18 +1,18 @@
 //! A store wrapper that encrypts (*seals*) records, and decrypts (*opens*) them. Somebody who reads the store, its disk
 //! or its backups learns no response (`Answer`), and no fingerprint to test guesses against.
 //!
-//! - **Answers** are encrypted and authenticated, and bound to their identity and kind (finished or
+//! - **Responses** are encrypted and authenticated, and bound to their identity and kind (finished or
 //!   ambiguous). A response that is changed or moved to another record does not open. See
 //!   [`envelope`].
 //! - **Fingerprints** are stored as keyed tags, bound to their identity. See [`Keyring`].
-//! - **Messages** between gateways are sealed like answers, and bound to their channel. One that
+//! - **Messages** between gateways are sealed like responses, and bound to their channel. One that
 //!   does not open is dropped. See [`message`].
 //! - **Labels** are sealed part by part, and bound to their identity. One that does not open counts
 //!   as none. See [`label`].
 //!
 //! Not sealed: identities (which are digests), owners, fences, times, states, the status of a
-//! tombstone, the names of channels, and the length of a response or message. With compression, an
-//! answer's length depends on its content.
+//! tombstone, the names of channels, and the length of a response or message. With compression, a
+//! response's length depends on its content.
 //!
 //! # Keys
 //!
@@ -82,7 +82,7 @@ pub enum UnsealedPolicy {
 /// Settings of a [`SealedStore`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SealedOptions {
-    /// Answers of more than this many bytes are compressed first; `None` for none.
+    /// Responses of more than this many bytes are compressed first; `None` for none.
     pub compress_above: Option<usize>,
     /// See [`UnsealedPolicy`].
     pub unsealed: UnsealedPolicy,

@@ -13,7 +13,7 @@
 //! | What does the last response mean for the key, and for the route? | `ending`, `success` | `record`, `stream` |
 //!
 //! Once an attempt may have run, the request is *in doubt*, and its permit says so. From then on only a confirmed
-//! answer ends it. Any other response says nothing about that attempt, so it neither frees the key nor is stored.
+//! response ends it. Any other response says nothing about that attempt, so it neither frees the key nor is stored.
 //!
 //! The look-up computes the ids together with the identities. [`crate::fleet::receipts`] knows whose receipts are
 //! believed, and decides whether a request is sent again.

@@ -124,7 +124,7 @@ async fn reserve_unless_in_flight(
 }
 
 /// For routes with a probe. If the record is *unknown*, the upstream is probed before the client gets
-/// that answer, and before a `retry` route executes the operation again.
+/// that response, and before a `retry` route executes the operation again.
 async fn reserve_or_probe(
     keyed: &Keyed,
     on_unknown: OnUnknown,

@@ -12,7 +12,7 @@
 //! - Streams pause or break off. Messages between gateways are lost, or come twice or late.
 //!
 //! The upstream's ledger is then checked: a key of a `hold` route is executed at most once, every
-//! answer that a client got belongs to an execution, and no key stays in progress. A stream that a
+//! response that a client got belongs to an execution, and no key stays in progress. A stream that a
 //! client got to its end is stored, and any other is the beginning of one execution's stream.
 //!
 //! `make simulation SEED=7` runs one seed and prints its events. `make soak SECONDS=60` runs new

@@ -1,7 +1,7 @@
 //! Limits on concurrency and memory for all guarded requests together. A request over a limit is refused before
 //! its reservation, and may be retried with the same key.
 //!
-//! Request bodies and responses (*answers*) each have a memory *budget*. A `Charge` holds some bytes of a
+//! Request bodies and responses each have a memory *budget*. A `Charge` holds some bytes of a
 //! budget until it is dropped.
 //!
 //! The size of a response is known only when its operation has run. So with `overload.memory`, a large response
@@ -94,7 +94,7 @@ impl Overload {
     }
 
     /// Waits for a slot, behind the responses that wait for memory. `None` if the queue is full or the wait
-    /// times out. Also `None` while answers exceed their budget, because the response of an execution cannot be refused.
+    /// times out. Also `None` while responses exceed their budget, because the response of an execution cannot be refused.
     pub(crate) async fn acquire_slot(&self) -> Option<ExecutionSlot> {
         if let Some(slot) = self.slot_at_once() {
             return Some(slot);
@@ -131,7 +131,7 @@ impl Overload {
     }
 
     /// The bytes of the budget that are in use for parsing. They are soon free again, so they delay large
-    /// answers, but cause no request to be refused.
+    /// responses, but cause no request to be refused.
     fn parsing_bytes(&self) -> usize {
         self.request_readers.taken()
             + self.response_readers.taken()

@@ -34,7 +34,7 @@ use crate::cursor::Cursor;
 
 /// The key of the mark that every batch carries.
 pub(super) const MARK: &str = "batch";
-/// Random bytes of this store, so that no upstream answer can contain a valid mark.
+/// Random bytes of this store, so that no upstream response can contain a valid mark.
 pub(super) type Salt = [u8; 16];
 
 /// Why the check of the journal or of the tables failed.

@@ -15,7 +15,7 @@
 //!
 //! The associated data is a fixed label, everything before the nonce, the kind of the response, and
 //! the record's identity. Random nonces of 192 bits do not repeat, so a key can seal any number of
-//! answers.
+//! responses.
 
 use chacha20poly1305::aead::{Aead, Payload};
 use chacha20poly1305::{KeyInit, XChaCha20Poly1305, XNonce};

@@ -1,7 +1,7 @@
 //! The keys that encrypt (*seal*) records, and the keyed *tags* that are stored in place of request fingerprints.
 //!
 //! HKDF-SHA-256 (RFC 5869) derives three values from each key of 32 bytes: a hint, a key for
-//! answers, and a key for fingerprints. A tag has this format:
+//! responses, and a key for fingerprints. A tag has this format:
 //!
 //! ```text
 //! version  the fingerprint's version + 128

@@ -3,7 +3,7 @@
 //!
 //! | question | answered by | asked by |
 //! |---|---|---|
-//! | What does an upstream answer mean for the key? | [`Inspector`], [`Protocol::judge`] | `stream`, `settle` |
+//! | What does an upstream response mean for the key? | [`Inspector`], [`Protocol::judge`] | `stream`, `settle` |
 //! | How is a refusal written? | [`refusal`] | `present` |
 //! | What does a replay adapt to the retry? | [`replay`], [`ProtocolPlugin::adapt`] | `respond`, `present` |
 //!
@@ -152,7 +152,7 @@ impl Protocol {
         self.rpc.is_some() || self.plugin().is_some()
     }
 
-    /// What an upstream answer means for the key. `None` accepts `by_status`, which is what the route's
+    /// What an upstream response means for the key. `None` accepts `by_status`, which is what the route's
     /// table says. `body` is `None` if the response cannot be stored.
     pub(crate) fn judge(
         &self,

@@ -437,8 +437,8 @@ fn whatever_an_earlier_rule_recorded_is_found() {
         recorded.fetch_add(1, Ordering::Relaxed);
         let signature = if case.is_signed_anew { "2" } else { "1" };
         let retry = runtime.block_on(outcome(case.request(after, &id, signature)));
-        // With another signature, a name gives no access to the response of a guessable key, or to an
-        // answer that may be another caller's.
+        // With another signature, a name gives no access to the response of a guessable key, or to a
+        // response that may be another caller's.
         // A sent key in the form of a derived one has no record under the whole credential.
         let may_be_withheld = SCOPES[case.route.1].contains("Authorization")
             && (case.is_signed_anew && (is_derived || is_wide)
