@@ -138,8 +138,8 @@ fn takes_long(request: &Buffered, response: UpstreamResponse<'_>) -> bool {
     }
 }
 
-/// Whether a failure is JSON, and was too large to read. A refusal is small, so it may have the result of a GraphQL
-/// mutation. A low `max_answer` shows nothing.
+/// Whether a failure is JSON, and was too large to read. A mere refusal is small, so such a body may have the result of
+/// a GraphQL mutation. With a low `max_answer`, an ordinary refusal can be too large as well, so that does not count.
 fn may_hide_result(head: &Parts, body: Option<&Bytes>, max_answer: usize) -> bool {
     const REFUSAL_BYTES_MAX: usize = 64 << 10;
     body.is_none() && max_answer >= REFUSAL_BYTES_MAX && may_have_result(head)
