@@ -34,6 +34,11 @@ const PENDING_ROWS: &str = "\
 SELECT count(*) > count(id), count(published_at) > 0 FROM (
   SELECT {id} AS id, {published_at} AS published_at FROM {table} WHERE {status} = {pending} LIMIT 10000) s";
 
+/// Whether the oldest published row is from before the first relay. A relay leaves the time of its claim in a row.
+const HAS_HISTORY: &str = "\
+SELECT {locked_at} IS NULL FROM {table} WHERE {status} = {published} AND {published_at} IS NOT NULL
+ORDER BY {published_at} LIMIT 1";
+
 /// Whether the session's time zone is UTC all year.
 const IS_UTC: &str = "\
 SELECT extract(timezone FROM now()) = 0 AND extract(timezone FROM now() + interval '6 months') = 0";
@@ -291,8 +296,28 @@ impl<'a> Survey<'a> {
                 self.findings.add(Severity::Warning, text);
                 Ok(())
             }
-            planned => planned.map(drop),
+            Err(error) => Err(error),
+            Ok(_) => self.history().await,
         }
+    }
+
+    /// The application may have kept its published rows on purpose, for example as an audit trail.
+    async fn history(&mut self) -> Result<(), DatabaseError> {
+        if self.relay.may_delete_history {
+            return Ok(());
+        }
+
+        let rows = self.sample("published rows", HAS_HISTORY).await?;
+        if rows.iter().any(|row| row.get(0)) {
+            let text = format!(
+                "{} has published rows that no relay has sent, and the relay would delete them too. Copy those \
+                 that you need. Then say how long published rows are kept, such as `delete_after = \"7d\"` in \
+                 `[relay.{}]`",
+                self.table.name, self.relay.name
+            );
+            self.findings.add(Severity::Unsafe, text);
+        }
+        Ok(())
     }
 
     async fn indexes(&mut self) -> Result<(), DatabaseError> {

@@ -124,7 +124,8 @@ table! {
             default "1d";
             from "1s" to "365d";
         },
-        /// Published rows are deleted when they are older than this.
+        /// Published rows are deleted when they are older than this. You must set it if the table has rows that
+        /// were published before the relay took it over.
         "delete_after" => delete_after: Duration {
             default "7d";
             from "1s" to "3650d";

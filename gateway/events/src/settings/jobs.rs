@@ -169,6 +169,7 @@ impl<'a> Jobs<'a> {
             deadline: document.deadline.value,
             return_after: document.return_after.value,
             park_after: document.park_after.value,
+            may_delete_history: !document.delete_after.is_absent(),
             delete_after: document.delete_after.value,
             name,
         })

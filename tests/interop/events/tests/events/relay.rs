@@ -206,7 +206,7 @@ async fn deleting_old_rows_leaves_unsent_rows_of_other_partitions() {
         INSERT INTO outbox_event (status, next_at, published_at) VALUES
           ('PENDING', now() + interval '1 day', NULL), ('PARKED', now(), NULL), ('PUBLISHED', now(), now())";
     world.outbox.batch_execute(partitioned).await.expect("the table can be made");
-    let _relay = world.relay("").await;
+    let _relay = world.relay("delete_after = \"7d\"").await;
     until("the old rows to be deleted", async || {
         (rows(&world.outbox, "earlier").await == 0).then_some(())
     })

@@ -4,6 +4,9 @@ use oncegate_events_tests::EventsProcess;
 
 use crate::outbox::{World, assert_told};
 
+/// A table with published rows needs this setting.
+const WEEK: &str = "delete_after = \"7d\"";
+
 /// Rows are not stored in the order of their times, and two have the same time.
 const HISTORY: &str = "
     INSERT INTO outbox_event (aggregate_id, payload, created_at, published_at) VALUES
@@ -26,7 +29,7 @@ async fn history_is_not_sent_again_and_the_backlog_keeps_its_order() {
         world
             .replace(&format!("CREATE TABLE outbox_event ({columns}) {partitions}; {HISTORY}"))
             .await;
-        world.adapt("").await;
+        world.adapt(WEEK).await;
         // The application has no right to any sequence.
         world
             .sql(
@@ -34,10 +37,31 @@ async fn history_is_not_sent_again_and_the_backlog_keeps_its_order() {
                  INSERT INTO outbox_event (aggregate_id, payload) VALUES ('a', '5'); RESET ROLE",
             )
             .await;
-        let _relay = world.relay("").await;
+        let _relay = world.relay(WEEK).await;
         world.until_count("outbox_event WHERE status = 'PUBLISHED'", 6).await;
         assert_eq!(world.bodies()[round * 5..], ["1", "2", "3", "4", "5"]);
     }
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL: make events-test"]
+async fn history_is_deleted_only_if_the_settings_say_when() {
+    let world = World::start().await;
+    world
+        .sql(
+            "INSERT INTO outbox_event (aggregate_id, payload, status, published_at)
+             VALUES ('a', '1', 'PUBLISHED', now() - interval '1 year')",
+        )
+        .await;
+
+    for command in ["check", "run"] {
+        let refused = EventsProcess::run(&world.configuration(""), &[command]);
+        assert_told(&refused, 1, "the relay would delete them too");
+    }
+    world.until_count("outbox_event", 1).await;
+
+    let _relay = world.relay(WEEK).await;
+    world.until_count("outbox_event", 0).await;
 }
 
 #[tokio::test]
