@@ -114,7 +114,7 @@ pub use crate::listing::Listing;
 #[cfg(feature = "testing")]
 pub use crate::memory::MemoryStore;
 pub use crate::metadata::{MetadataKind, names as metadata_names};
-pub use crate::postgres::{PostgresConfig, PostgresStore, TableCreation};
+pub use crate::postgres::{NO_TABLE, PostgresConfig, PostgresStore, TableCreation};
 pub use crate::raw::{Extent, RawRecord, RawStore};
 pub use crate::redis::{
     ClientCertificate, REDIS_CLUSTER_RIGHTS, REDIS_CONFIG_RIGHTS, REDIS_RIGHTS,

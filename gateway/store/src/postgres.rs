@@ -52,8 +52,8 @@ use self::connection::Access;
 use self::monitor::Monitor;
 use self::pool::Pool;
 use self::row::{Content, Kind, Row, RowAddress};
-pub use self::schema::TableCreation;
 use self::schema::{MissingSql, Schema, in_one_line};
+pub use self::schema::{NO_TABLE, TableCreation};
 use self::statements::Statements;
 use self::table::{NO_DEADLINE, Table};
 use self::watchers::Watchers;
@@ -109,17 +109,7 @@ impl PostgresStore {
         let pool = Arc::new(Pool::new(database.timeout));
         let clock = Arc::new(DatabaseClock::new(config.clock));
         database.timeout = database.timeout.max(LOGIN_TIMEOUT_MIN);
-        // If the URL sets `search_path`, the operator wants a table in that schema, even if another schema has one.
-        let names_schema = database
-            .connection
-            .driver
-            .get_options()
-            .is_some_and(|options| options.contains("search_path"));
-        let creation = match config.creation == TableCreation::UnlessElsewhere && names_schema {
-            true => TableCreation::Always,
-            false => config.creation,
-        };
-        let schema = Schema::new(namespace.clone(), creation, database.timeout);
+        let schema = Schema::new(namespace.clone(), config.creation, &database);
         let next_version = Arc::new(AtomicI64::new(first_version.cast_signed()));
         let monitor = Arc::new(Monitor {
             database,

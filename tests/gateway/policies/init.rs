@@ -20,7 +20,7 @@ use crate::grpc::Protocol;
 const UPSTREAM: &str = "--upstream http://127.0.0.1:9";
 
 /// Runs a command line, whose words have no spaces, in this directory.
-pub(super) fn oncegate_in(directory: &Path, line: &str) -> CommandOutput {
+pub(crate) fn oncegate_in(directory: &Path, line: &str) -> CommandOutput {
     run(Command::new(binary()).args(line.split(' ')).current_dir(directory))
 }
 

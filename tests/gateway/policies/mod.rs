@@ -11,7 +11,7 @@ mod exceptions;
 mod explain;
 mod further_changes;
 mod guests;
-mod init;
+pub(crate) mod init;
 mod init_receipts;
 mod kept_apart;
 mod key_header;

@@ -10,6 +10,8 @@ use oncegate_test_support::{
     Gate, Gateway, Policy, Reply, Route, Store, StoreKind, Upstream, World,
 };
 
+use crate::policies::init::oncegate_in;
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_retry_waits_for_its_twin_at_another_gateway_behind_a_pooler() {
     let (upstream, server, gate) =
@@ -47,6 +49,20 @@ async fn a_start_prints_the_sql_for_a_user_who_may_not_create_the_table() {
     let gateway = launch().start().await;
     gateway.until_logged("commits are on the primary's disk only").await;
     gateway.send(payment(KEY)).await.is_fresh(201);
+}
+
+/// Gateways that wait for the restore of their table would go on with an empty one.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_check_against_the_store_creates_no_table() {
+    let (upstream, server) = (Upstream::start().await, Postgres::with_settings(&[]));
+    let directory = tempfile::tempdir().expect("a directory");
+    let (api, store) = (upstream.url(), server.url("postgres"));
+    let init = format!("init --upstream {api} --api json --caller authorization --store {store}");
+    assert_eq!(oncegate_in(directory.path(), &init).code, Some(0));
+
+    let said = oncegate_in(directory.path(), "check --against store");
+    assert_eq!(said.code, Some(0), "{said:?}");
+    assert_eq!(server.sql("SELECT to_regclass('oncegate_store') IS NULL").trim(), "t");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

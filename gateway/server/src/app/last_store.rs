@@ -26,7 +26,7 @@ use std::path::{Path, PathBuf};
 use oncegate_config::bounded;
 use oncegate_policy::process::{StoreAddress, StoreSettings, is_embedded_store};
 use oncegate_policy::routes::PolicySet;
-use oncegate_store::TableCreation;
+use oncegate_store::{NO_TABLE, TableCreation};
 use tokio::runtime::Handle;
 
 use super::store::{OpenStore, open_store};
@@ -100,9 +100,9 @@ async fn open_in_place_of(
     Ok(opened)
 }
 
-/// Opens the store that [`find_store`] would open, but never creates an embedded store: it returns `None`
-/// instead. If the store were created here, the gateway's next startup would find it, and could not warn that
-/// it is new.
+/// Opens the store that [`find_store`] would open, but never creates an embedded store or a table: it returns
+/// `None` instead. Otherwise the gateway's next startup could not warn that its store is new, and gateways that wait
+/// for the restore of their table would go on with the empty one.
 pub(super) async fn find_existing_store(
     settings: &StoreSettings,
     policy: Option<&Path>,
@@ -114,7 +114,10 @@ pub(super) async fn find_existing_store(
     if matches!(&settings.address, StoreAddress::Embedded(path) if !path.exists()) {
         return Ok(None);
     }
-    open_store(settings, TableCreation::UnlessElsewhere, &[]).await.map(Some)
+
+    let opened = open_store(settings, TableCreation::Never, &[]).await?;
+    let has_no_table = opened.store.health().problem.is_some_and(|why| why.contains(NO_TABLE));
+    Ok((!has_no_table).then_some(opened))
 }
 
 /// Whether a gateway has left a sign that it served this policy file, or the file's directory. A copy of the file may

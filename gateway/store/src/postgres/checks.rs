@@ -196,12 +196,6 @@ impl Facts {
             "PostgreSQL no longer waits for a synchronous standby: if the primary is lost now, the latest \
              operations can run twice; bring the standby back (with Patroni, also set synchronous_mode_strict)",
         );
-        warn(
-            self.is_synchronous() && self.subscriber_may_confirm && !requirements.durable,
-            "PostgreSQL has * in synchronous_standby_names, so a logical subscriber can confirm \
-             commits that no standby has: after a failover their operations can run twice; list \
-             the standbys by name instead",
-        );
         warn(self.waits_for_standby, WAITS_FOR_STANDBY);
         warn(
             self.session.is_read_only,
@@ -222,27 +216,41 @@ impl Facts {
              can read responses or delete records; run REVOKE ALL ON oncegate_store FROM PUBLIC, \
              {roles}"
         )));
-        self.asynchronous_standbys(requirements).into_iter().chain(risks(warnings)).collect()
+        self.loss_in_failover(requirements).into_iter().chain(risks(warnings)).collect()
     }
 
-    fn asynchronous_standbys(&self, requirements: ServerRequirements) -> Option<StoreWarning> {
-        if !self.has_standbys || self.is_synchronous() || requirements.durable {
+    /// Warns if a standby that is promoted may lack confirmed commits.
+    fn loss_in_failover(&self, requirements: ServerRequirements) -> Option<StoreWarning> {
+        if !self.has_standbys || requirements.durable {
             return None;
         }
 
-        let danger = "PostgreSQL has only asynchronous standbys: a failover forgets the latest reservations, and \
-                      their operations can run twice";
-        let remedy = match self.names_standbys {
+        let (cause, remedy) = if !self.is_synchronous() {
+            ("only asynchronous standbys", self.way_to_synchronous_standby())
+        } else if self.subscriber_may_confirm {
+            let cause = "* in synchronous_standby_names, so a logical subscriber can confirm commits in place \
+                         of a standby";
+            (cause, "list the standbys by name in that setting".to_owned())
+        } else {
+            return None;
+        };
+        let danger = &format!(
+            "PostgreSQL has {cause}: a failover forgets the latest reservations, and their operations can run twice"
+        );
+        Some(match requirements.allow_volatile {
+            true => StoreWarning::risk(format!("{danger}. To correct that, {remedy}")),
+            false => StoreWarning::loses_writes(danger, &remedy),
+        })
+    }
+
+    fn way_to_synchronous_standby(&self) -> String {
+        match self.names_standbys {
             true => format!("run `ALTER ROLE {} SET synchronous_commit = on`", self.user),
             false => "run `ALTER SYSTEM SET synchronous_standby_names = '*'` and `SELECT pg_reload_conf()`, with \
                       synchronous_commit = on. If a managed service loses no commit in a failover, set \
                       `store.durable = true` instead"
                 .to_owned(),
-        };
-        Some(match requirements.allow_volatile {
-            true => StoreWarning::risk(format!("{danger}. To correct that, {remedy}")),
-            false => StoreWarning::loses_writes(danger, &remedy),
-        })
+        }
     }
 
     /// What a confirmed write survives, for the log.

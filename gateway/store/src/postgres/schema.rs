@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use oncegate_postgres::Database;
 use parking_lot::{Mutex, MutexGuard};
 use tokio_postgres::types::Type;
 
@@ -24,6 +25,8 @@ WHERE relname = 'oncegate_store' AND relkind = 'r' AND relpersistence <> 't' AND
   AND has_schema_privilege(relnamespace, 'USAGE') AND has_table_privilege(oid, 'SELECT')
 ORDER BY oid LIMIT $1";
 
+/// The problem of a store that finds no table, and must not create one.
+pub const NO_TABLE: &str = "PostgreSQL has no table oncegate_store in this database";
 const GONE: &str = "the table oncegate_store is gone. Restore it as docs/operations/backup.md describes, and \
      the gateway will recover by itself. Do not start a gateway before that: it would create an \
      empty table, and retries would run again";
@@ -50,6 +53,8 @@ pub(super) enum MissingSql {
 pub(super) struct Schema {
     namespace: String,
     creation: TableCreation,
+    /// Whether the URL sets `search_path`. The operator then wants a table in that schema, even if another has one.
+    is_named: bool,
     /// The timeout of one statement.
     limit: Duration,
     state: Mutex<TableState>,
@@ -63,8 +68,10 @@ struct TableState {
 }
 
 impl Schema {
-    pub(super) fn new(namespace: String, creation: TableCreation, limit: Duration) -> Self {
-        Self { namespace, creation, limit, state: Mutex::default() }
+    pub(super) fn new(namespace: String, creation: TableCreation, database: &Database) -> Self {
+        let options = database.connection.driver.get_options();
+        let is_named = options.is_some_and(|options| options.contains("search_path"));
+        Self { namespace, creation, is_named, limit: database.timeout, state: Mutex::default() }
     }
 
     pub(super) fn missing_sql(&self) -> Option<MissingSql> {
@@ -84,7 +91,7 @@ impl Schema {
             // The table has vanished, or `search_path` now finds another one.
             Some(seen_in) => found_in != Some(seen_in),
             // This is the first look. A missing table may only be outside of `search_path`.
-            None => found_in.is_none() && self.creation != TableCreation::Always,
+            None => found_in.is_none() && self.creation != TableCreation::Always && !self.is_named,
         };
         if may_be_elsewhere {
             let others = self.other_schemas(connection).await.map_err(|failure| failure.message)?;
@@ -120,9 +127,7 @@ impl Schema {
     fn missing(&self, facts: &Facts, has_seen_table: bool) -> Result<Option<MissingSql>, String> {
         match &facts.session.schema {
             None if has_seen_table => Err(GONE.to_owned()),
-            None if self.creation == TableCreation::Never => {
-                Err("PostgreSQL has no table oncegate_store in this database".to_owned())
-            }
+            None if self.creation == TableCreation::Never => Err(NO_TABLE.to_owned()),
             None => Ok(Some(MissingSql::Table(format!("{TABLE}\n{FUNCTION}")))),
             Some(_) if facts.has_function => Ok(None),
             Some(_) if facts.has_later_function => {

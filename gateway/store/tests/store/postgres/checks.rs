@@ -1,7 +1,9 @@
 //! Which servers the store refuses, what it warns of, and how it finds the primary.
 
 use oncegate_core::ReserveVerdict;
-use oncegate_store::{Certainty, Heartbeat, PostgresConfig, PostgresStore, Store, TableCreation};
+use oncegate_store::{
+    Certainty, Heartbeat, PostgresConfig, PostgresStore, Store, TableCreation, WarningKind,
+};
 use oncegate_test_support::Port;
 use oncegate_test_support::postgres::{OWNER, Postgres};
 use oncegate_test_support::wait::until;
@@ -231,12 +233,16 @@ async fn commits_that_no_standby_confirms_any_more_draw_a_warning() {
     let (server, subscriber) =
         (Postgres::with_settings(&["wal_level = logical"]), Postgres::with_settings(&[]));
     let store = open(config(&server)).await;
+    let standby = Postgres::standby(server.port(), Port::reserve());
     server.sql("CREATE PUBLICATION changes");
     let source = server.url("postgres");
     subscriber
         .sql(&format!("CREATE SUBSCRIPTION reader CONNECTION '{source}' PUBLICATION changes"));
     server.set("synchronous_standby_names", "*").await;
     until_warned(&store, "a logical subscriber can confirm").await;
+    assert_eq!(store.health().warnings[0].kind, WarningKind::LosesWrites);
+
+    drop(standby);
     server.set("synchronous_standby_names", "").await;
     until_warned(&store, "no longer waits for a synchronous standby").await;
 }
