@@ -22,7 +22,7 @@ mod setup;
 
 pub use self::answers::{Api, Caller, SENDERS, parse_sender, parse_upstream};
 pub use self::authenticator::{Issuer, UserCheck, Userinfo, is_jwt};
-pub use self::first_policy::{FirstPolicy, first_policy, has_policies, needs_caller};
+pub use self::first_policy::{FirstPolicy, NewSecrets, first_policy, has_policies, needs_caller};
 pub use self::key_header::parse_key_header;
 pub use self::operations::Write;
 pub use self::receipts::ReceiptHandler;

@@ -162,6 +162,21 @@ async fn a_field_of_userinfo_can_name_the_tenant() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_usual_claims_name_the_tenant_at_the_userinfo_endpoint_of_a_provider() {
+    let (provider, api) = (Upstream::start().await, Upstream::start().await);
+    let options =
+        format!("--api json --caller authorization --userinfo {}/userinfo", provider.url());
+    let (gateway, _directory) = serve(&api.url(), &options).await;
+
+    for (organization, expected) in [("a", "fresh"), ("b", "fresh"), ("a", "replayed")] {
+        let claims = json!({ "sub": "ana", "org_id": organization });
+        provider.next(Reply::status(200).json(&claims.to_string()));
+        let response = gateway.send(order(&format!("Bearer for-{organization}"))).await;
+        assert_eq!(response.outcome(), Some(expected), "{organization}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_text_or_a_whole_number_in_the_json_names_a_user() {
     let (me, api) = (Upstream::start().await, Upstream::start().await);
     let options =

@@ -20,8 +20,8 @@ use oncegate_config::files::FILE_BYTES_MAX;
 use oncegate_config::terminal::{output, print_stderr};
 use oncegate_openapi::key_headers;
 use oncegate_policy::init::{
-    Api, Caller, ReceiptHandler, Setup, Write, first_policy, has_policies, needs_caller,
-    parse_key_header, parse_sender, parse_upstream,
+    Api, Caller, NewSecrets, ReceiptHandler, Setup, Write, first_policy, has_policies,
+    needs_caller, parse_key_header, parse_sender, parse_upstream,
 };
 use oncegate_policy::process::{check_store_url, is_embedded_store};
 
@@ -134,10 +134,8 @@ pub(super) fn run(init: &Init) -> Result<(), Failure> {
     if let Some(url) = &init.store {
         setup.store = Some(url.clone());
     }
-    let mut key = [0; 32];
-    getrandom::fill(&mut key).map_err(|error| anyhow::anyhow!("no random numbers: {error}"))?;
-    let key = base64::engine::general_purpose::STANDARD.encode(key);
-    let mut policy = first_policy(&setup, &key).map_err(Failure::Invalid)?;
+    let secrets = NewSecrets { sealing_key: random_secret()?, fingerprint: random_secret()? };
+    let mut policy = first_policy(&setup, &secrets).map_err(Failure::Invalid)?;
     if init.store.is_some() && policy.store != init.store {
         return Err(Failure::Invalid(format!(
             "--store: {} names another store, and is unchanged. Its records would be left behind: move them with \
@@ -161,6 +159,12 @@ pub(super) fn run(init: &Init) -> Result<(), Failure> {
     save(file, &policy.text, replaces, policy.has_secret)
         .with_context(|| format!("{} cannot be written", file.display()))?;
     Ok(next_steps::print(&mut out, file, &setup, &policy, &carried_keys)?)
+}
+
+fn random_secret() -> anyhow::Result<String> {
+    let mut bytes = [0; 32];
+    getrandom::fill(&mut bytes).map_err(|error| anyhow::anyhow!("no random numbers: {error}"))?;
+    Ok(base64::engine::general_purpose::STANDARD.encode(bytes))
 }
 
 /// The text of the file that is replaced. A file that cannot be read is an error, because it may hold an

@@ -92,6 +92,11 @@ impl Userinfo {
         check_transport(&endpoint)?;
         Ok(Self { endpoint: Some(endpoint), path: path.to_owned() })
     }
+
+    /// Whether it is a provider's endpoint, which responds with the claims of a token.
+    fn is_openid(&self) -> bool {
+        self.path.to_ascii_lowercase().contains("userinfo")
+    }
 }
 
 /// The TOML text of the authenticator, and of the provider's upstream if it needs one. `app` is the name of the
@@ -103,25 +108,31 @@ pub(super) fn text(
     app: &str,
 ) -> String {
     let named = tenant.iter().map(TenantField::name);
+    let further: Vec<&str> = named.clone().filter(|it| !USUAL_TENANT_CLAIMS.contains(it)).collect();
+    let with_usual_claims = tenant_line(USUAL_TENANT_CLAIMS.iter().chain(&further).copied());
+
     let (table, endpoint) = match check {
         UserCheck::Jwt(issuer, audiences) => {
-            let further: Vec<&str> =
-                named.filter(|name| !USUAL_TENANT_CLAIMS.contains(name)).collect();
             let tenant = match further.is_empty() {
                 true => "# A user has separate keys in each organization that a claim such as org_id names. For an \
                          unusual\n# claim, see `init --tenant`.\n"
                     .to_owned(),
-                false => tenant_line(USUAL_TENANT_CLAIMS.into_iter().chain(further)),
+                false => with_usual_claims,
             };
             (jwt(issuer, audiences) + &tenant, Some(&issuer.endpoint))
         }
         UserCheck::Userinfo(userinfo, field) => {
-            let tenant = match tenant.is_empty() {
-                true => "# If a user can act for several organizations, set the field that identifies the \
-                         current one:\n\
-                         # tenant = [\"/organization/id\"]\n"
-                    .to_owned(),
-                false => tenant_line(named),
+            let tenant = match (userinfo.is_openid(), tenant.is_empty()) {
+                (true, _) => with_usual_claims,
+                (false, false) => tenant_line(named),
+                // A write can change what the application reports, for example by creating an organization. A
+                // guessed field would then make its retry another caller's request.
+                (false, true) => {
+                    "# If a user can act for several organizations, set the field that identifies \
+                                  the current one:\n\
+                                  # tenant = [\"/organization/id\"]\n"
+                        .to_owned()
+                }
             };
             (forward(userinfo, field.as_ref(), caller, app) + &tenant, userinfo.endpoint.as_ref())
         }
@@ -160,8 +171,8 @@ fn jwt(issuer: &Issuer, audiences: &[String]) -> String {
 
 /// The text of an authenticator that asks an endpoint who the user is.
 fn forward(userinfo: &Userinfo, field: Option<&JsonPointer>, caller: &Caller, app: &str) -> String {
-    let is_openid = userinfo.path.to_ascii_lowercase().contains("userinfo");
-    let field = field.map_or(if is_openid { "/sub" } else { "/id" }, JsonPointer::as_str);
+    let field =
+        field.map_or(if userinfo.is_openid() { "/sub" } else { "/id" }, JsonPointer::as_str);
     let headers = [caller.header.as_deref(), caller.cookie.as_ref().map(|_| "Cookie")];
     format!(
         "\n# Before each write with a key, the gateway asks this endpoint who the user is. A key belongs to that\n\

@@ -1,7 +1,7 @@
 //! Assembles and validates the policy file that `oncegate init` writes.
 //!
 //! `routes` provides the routes, from ready-made policies (*recipes*). This module adds what belongs to one
-//! installation: the listener, the store, and the *sealing key*, which encrypts stored responses.
+//! installation: the listener, the store, and the secrets that protect stored forms and cookies.
 
 use std::path::Path;
 
@@ -47,9 +47,17 @@ pub fn has_policies(directory: &Path) -> bool {
     parsed.any(|dict| dict.contains_key("route") || dict.contains_key("store"))
 }
 
-/// Generates and validates the policy. `sealing_key` is 32 random bytes in base64. It is used only if a route
-/// stores cookies and the replaced file had no sealing.
-pub fn first_policy(setup: &Setup, sealing_key: &str) -> Result<FirstPolicy, String> {
+/// The secrets of a new installation. Each is 32 random bytes in base64. They are used only if a route stores cookies,
+/// because such a route guards sign-in forms too.
+pub struct NewSecrets {
+    /// It is not used if the replaced file has sealing.
+    pub sealing_key: String,
+    /// It is not used if a file is replaced, because the records of that file would no longer be found.
+    pub fingerprint: String,
+}
+
+/// Generates and validates the policy.
+pub fn first_policy(setup: &Setup, new: &NewSecrets) -> Result<FirstPolicy, String> {
     let Joined { mut listener, text: routes, stores_cookies } =
         routes::join(&parts(setup)?, setup)?;
     let mut text =
@@ -86,14 +94,24 @@ pub fn first_policy(setup: &Setup, sealing_key: &str) -> Result<FirstPolicy, Str
              current = \"first\"\n\n\
              [sealing_keys]\n\
              first = {}\n",
-            quoted(sealing_key)
+            quoted(&new.sealing_key)
+        ),
+        false => String::new(),
+    };
+    let secrets = match stores_cookies && setup.replaced.is_none() {
+        true => format!(
+            "\n# Without this secret, nobody can test a guessed password against the stored hash of a form.\n\
+             # Before you share this file, move it to the environment variable ONCEGATE_SECRETS__FINGERPRINT.\n\
+             [secrets]\n\
+             fingerprint = {}\n",
+            quoted(&new.fingerprint)
         ),
         false => String::new(),
     };
 
     // Validate without the sections of the replaced file: they may need environment variables that only the gateway
     // has.
-    let loaded = validate(&[text.as_str(), &store, &sealing].concat())?;
+    let loaded = validate(&[text.as_str(), &store, &secrets, &sealing].concat())?;
 
     let mut sections = kept_sections(setup.replaced.as_deref().unwrap_or_default())?;
     let kept: Vec<&str> = sections.iter().map(|(name, _)| *name).collect();
@@ -116,7 +134,7 @@ pub fn first_policy(setup: &Setup, sealing_key: &str) -> Result<FirstPolicy, Str
     for (name, section) in sections {
         text += &format!("\n{}", edit::text_of(name, section).trim_start());
     }
-    Ok(FirstPolicy { text: text + &sealing, loaded, kept, store: store_url, has_secret })
+    Ok(FirstPolicy { text: text + &secrets + &sealing, loaded, kept, store: store_url, has_secret })
 }
 
 /// The recipes that the policy is made of.

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use oncegate_policy::init::{
-    Api, Caller, RECIPES, Setup, Write, first_policy, needs_caller, parse_upstream,
+    Api, Caller, NewSecrets, RECIPES, Setup, Write, first_policy, needs_caller, parse_upstream,
 };
 use oncegate_policy::loading::LoadedConfig;
 use oncegate_policy::matching::PathPattern;
@@ -31,9 +31,13 @@ fn setup_of(api: &str, caller: &str) -> Result<Setup, String> {
     })
 }
 
+fn secrets() -> NewSecrets {
+    NewSecrets { sealing_key: KEY.to_owned(), fingerprint: KEY.to_lowercase() }
+}
+
 #[track_caller]
 fn load(setup: &Setup) -> LoadedConfig {
-    let policy = first_policy(setup, KEY);
+    let policy = first_policy(setup, &secrets());
     let text =
         policy.unwrap_or_else(|error| panic!("{error}: {:?}, {:?}", setup.api, setup.caller)).text;
     let loaded = load_valid(&[("oncegate.toml", &text)], &[]);
@@ -111,7 +115,7 @@ fn a_recipe_that_knows_its_caller_keeps_its_scope() {
     let outbound = setup_of("outbound", "anyone").expect("valid");
     assert!(!needs_caller(&outbound.api) && needs_caller(&"webhooks,json".parse().expect("valid")));
     let setup = Setup { caller: None, ..outbound };
-    let policy = first_policy(&setup, KEY).expect("a policy");
+    let policy = first_policy(&setup, &secrets()).expect("a policy");
     let guard = policy.loaded.policy.routes[0].guard.as_ref().expect("a guard");
     assert_eq!(guard.scope.header(), Some("authorization"));
 }
@@ -135,12 +139,25 @@ fn an_upstream_may_be_written_without_its_scheme() {
 }
 
 #[test]
+fn a_new_policy_for_forms_has_a_secret_and_a_replacement_gets_no_other() {
+    let has_secret = |api: &str, replaced: Option<&str>| {
+        let mut setup = setup_of(api, "cookie:id").expect("valid");
+        setup.replaced = replaced.map(str::to_owned);
+        load(&setup).settings.secrets.fingerprint.is_some()
+    };
+
+    assert!(has_secret("forms", None) && has_secret("forms,json", None));
+    assert!(!has_secret("json", None));
+    assert!(!has_secret("forms", Some("[store]\nnamespace = 'n'\n")));
+}
+
+#[test]
 fn what_finds_and_opens_records_is_kept_from_the_replaced_file() {
     const OLD_KEY: &str = "BBECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
     let replace = |api: &str, old: &str| {
         let mut setup = setup_of(api, "cookie:id").expect("valid");
         (setup.store, setup.replaced) = (Some("embedded:/new".to_owned()), Some(old.to_owned()));
-        first_policy(&setup, KEY)
+        first_policy(&setup, &secrets())
     };
     let dotted = format!(
         "store.url = 'redis://127.0.0.1:9'\nsealing = {{ current = 'a' }}\nsealing_keys.a = '{OLD_KEY}'\n"
@@ -178,7 +195,7 @@ fn a_response_that_cannot_give_a_good_policy_is_refused() {
         ("json", "header:X-Forwarded-For", "would not be safe"),
     ] {
         let error = setup_of(api, caller)
-            .and_then(|setup| Ok(first_policy(&setup, KEY)?.text))
+            .and_then(|setup| Ok(first_policy(&setup, &secrets())?.text))
             .expect_err(expected);
         assert!(error.contains(expected) && !error.contains("secret"), "{error}");
     }

@@ -29,7 +29,8 @@ pub(super) struct UserOptions {
     user_id: Option<String>,
     /// The claim of the token, or the field of that JSON, that identifies the user's organization
     /// or tenant. Give a name, or a JSON pointer such as /org/id. Repeat it for several. With
-    /// `--caller jwt`, the claims of Auth0, Keycloak, Firebase and Cognito are always included.
+    /// `--caller jwt` or a provider's `userinfo` endpoint, the usual claims such as org_id are
+    /// always included.
     #[arg(long, value_name = "CLAIM")]
     tenant: Vec<String>,
 }
