@@ -328,5 +328,11 @@ async fn the_old_rule_of_an_unverified_queue_gives_only_the_status() {
         let replay = world.send(message(id)).await;
         assert_eq!((replay.status, replay.text().as_str()), (202, ""));
     }
-    assert_eq!(world.upstream.runs(), 2);
+
+    // The route's own rule has a record of this request too, which only its caller finds.
+    let of_ana = || message("of-ana").key(KEY).header("X-Api-Key", "ana");
+    let first = world.send(of_ana()).await;
+    world.send(of_ana()).await.is_replay_of(first.is_fresh(202));
+    assert_eq!(world.send(message("of-ana")).await.text(), "");
+    assert_eq!(world.upstream.runs(), 3);
 }

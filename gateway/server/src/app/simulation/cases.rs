@@ -580,6 +580,25 @@ fn a_retry_that_takes_over_leaves_no_record_of_its_execution_unknown() {
 }
 
 #[test]
+fn a_takeover_keeps_the_retention_of_the_record_that_refuses_a_refreshed_token() {
+    case(async |world| {
+        let by_token = Scope::Header(Credential::Authorization);
+        let first = Guard { has_receipts: true, ..guard(&[KeySource::KeyHeader], by_token, &[]) };
+        world.serve(first.clone()).await;
+        world.store_other_request().await;
+        world.lose_responses_to(REQUEST).await;
+        world.serve(Guard { retention: 10 * MINUTE, ..first }).await;
+        world.expect_response_from_receipt(REQUEST).await;
+
+        world.pass(15 * MINUTE).await;
+        let token =
+            Token::User { issuer: Issuer::North, name: "ana", tenant: [None; 2], serial: 1 };
+        let refreshed = Request { token: Some(token), ..REQUEST };
+        assert_eq!(world.attempt(refreshed).await, Outcome::Withheld);
+    });
+}
+
+#[test]
 fn a_resolved_outcome_has_the_retention_of_each_old_rule_that_protects_it() {
     case(async |world| {
         let with = |key, retention| Guard { retention, ..guard(&[key], ACCOUNT, &[]) };

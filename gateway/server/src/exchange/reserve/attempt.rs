@@ -140,19 +140,22 @@ pub(crate) async fn reserve_all(
             true => (Action::Respond(verdict), planned.fingerprint),
             false => Box::pin(attempt.resolve_conflict(planned, verdict)).await?,
         };
-        let mut retention = planned.retention;
+        // The record of a JWT's subject goes with that of its token, so a takeover replaces it.
+        let mut is_continued = planned.access == Access::Closed(Unproven::OtherToken);
         if keyed.plan.receipts.is_some()
             && matches!(action, Action::Respond(ReserveVerdict::Unknown { .. }))
             && let Some(verdict) = Box::pin(attempt.take_over(planned, fingerprint)).await?
         {
             action = Action::Respond(verdict);
-            // The route's retention may have been shortened since the first attempt.
-            if planned.role != Role::Old
-                && let Some(takeover) = attempt.takeovers.last()
-            {
-                retention = retention.max(takeover.retention);
-            }
+            is_continued = true;
         }
+        // The route's retention may have been shortened since the first attempt.
+        let retention = match attempt.takeovers.last() {
+            Some(takeover) if is_continued && planned.role != Role::Old => {
+                planned.retention.max(takeover.retention)
+            }
+            Some(_) | None => planned.retention,
+        };
         attempt.has_record_of_user |=
             planned.is_of_user && matches!(action, Action::Respond(ReserveVerdict::Proceed { .. }));
         let refused = |verdict| Ok(ReserveOutcome::Refused { verdict, identity: planned.identity });
@@ -183,10 +186,10 @@ pub(crate) async fn reserve_all(
                 refusal.take_if(|first| matches!(first, Err(ReserveError::Withheld)));
                 refusal = refusal.or(Some(refused(verdict)));
             }
-            // A later record may have a response that the request can get.
+            // This record gives at most the status. A later one may have a response that the request can get.
             Action::Respond(
                 verdict @ (ReserveVerdict::Replay { .. } | ReserveVerdict::NotKept { .. }),
-            ) if planned.access.is_closed() => {
+            ) if planned.access.is_closed() || planned.access == Access::Sender => {
                 refusal = refusal.or(Some(refused(verdict)));
             }
             Action::Respond(
