@@ -211,10 +211,18 @@ impl History {
 
     /// The rules that routes have enforced, for any request, and that `old` repeats.
     pub(crate) fn enforced_versions(&self, old: &Rule) -> Vec<&Rule> {
+        self.enforced_rules().filter(|rule| old.repeats(rule)).collect()
+    }
+
+    /// Whether a route has enforced a rule with the operation and the scope of `old`.
+    pub(crate) fn may_continue_enforced_rule(&self, old: &Rule) -> bool {
+        self.enforced_rules().any(|it| it.operation == old.operation && old.scope.extends(it.scope))
+    }
+
+    fn enforced_rules(&self) -> impl Iterator<Item = &Rule> {
         let routes = self.deployments.iter().flat_map(|deployment| &deployment.policy.routes);
         let guards = routes.filter_map(|route| route.guard.as_ref());
-        let enforced = guards.filter(|guard| !guard.is_shadow && old.repeats(&guard.rule));
-        enforced.map(|guard| &guard.rule).collect()
+        guards.filter(|guard| !guard.is_shadow).map(|guard| &guard.rule)
     }
 }
 

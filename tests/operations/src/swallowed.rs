@@ -198,8 +198,10 @@ fn common_records(history: &History, first: &Attempt, attempt: &Attempt) -> Vec<
         let identity = guard.rule.identity(&Request { is_revoked, ..first.request })?;
         Some(Lookup { rule: &guard.rule, identity, until: None })
     });
-    let written: Vec<_> = history.lookups(first).into_iter().chain(by_present_rule).collect();
     let read = history.lookups(attempt);
+    let mut written = history.lookups(first);
+    written.extend(held_for_earlier_tenant(first, &written, &read));
+    written.extend(by_present_rule);
     let mut exceptions = exceptions_between(history, first, &written, attempt, &read);
 
     // A user's credential can be the caller of the other request. Two users do not find each other by it.
@@ -207,6 +209,22 @@ fn common_records(history: &History, first: &Attempt, attempt: &Attempt) -> Vec<
     exceptions.extend(exceptions_between(history, first, &held, attempt, &read));
     exceptions.extend(exceptions_between(history, first, &written, attempt, &looked_for));
     exceptions
+}
+
+/// After a rule has got more entries in `tenant`, a request also holds the record of the rule as it was before.
+fn held_for_earlier_tenant<'a>(
+    first: &Attempt,
+    written: &[Lookup<'a>],
+    read: &[Lookup<'a>],
+) -> Vec<Lookup<'a>> {
+    let held = |earlier: &Lookup<'a>| {
+        let later = written.iter().find(|later| {
+            later.rule.scope != earlier.rule.scope && later.rule.repeats(earlier.rule)
+        })?;
+        let identity = earlier.rule.identity(&first.request)?;
+        Some(Lookup { rule: earlier.rule, identity, until: later.until })
+    };
+    read.iter().filter_map(held).collect()
 }
 
 fn exceptions_between(
@@ -316,15 +334,23 @@ fn standing(history: &History, attempt: &Attempt, lookup: &Lookup<'_>) -> Option
     }
     let own = &history.guard_of(attempt)?.rule;
     let served = history.enforced_versions(old);
-    if !served.is_empty() && !old.can_mistake(own) {
+    // An overlap stays as it has served, even if its route changes so that it can mistake a request.
+    let was_harmless = |earlier: &Deployment| {
+        let guard = earlier.policy.guard_for(attempt.request.endpoint);
+        earlier.has_open_overlap && guard.is_some_and(|guard| !old.can_mistake(&guard.rule))
+    };
+    let is_harmless = !old.can_mistake(own) || history.deployments.iter().any(was_harmless);
+    if !served.is_empty() && is_harmless {
         return Some(Exception::WiderOverlap);
     }
-    if !served.is_empty() && history.was_tried(old, attempt) {
+    if history.may_continue_enforced_rule(old) && history.was_tried(old, attempt) {
         return Some(Exception::TriedVersionKept);
     }
 
     // A first `scope_fallback` is growth. Another one makes another rule.
-    let has_served = served.iter().any(|it| it.fallback.is_empty() || it.fallback == old.fallback);
+    let has_served = served.iter().any(|it| {
+        it.fingerprint == old.fingerprint && (it.fallback.is_empty() || it.fallback == old.fallback)
+    });
     let has_open_overlap = history.deployments.iter().any(|earlier| earlier.has_open_overlap);
     (has_open_overlap && !has_served).then_some(Exception::OverlapAsWritten)
 }

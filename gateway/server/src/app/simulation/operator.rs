@@ -19,7 +19,7 @@ const EDITS_TRIED_MAX: usize = 20;
 const COMMAND: &str = "oncegate overlap --config";
 const LOSES_GUARD: &str = "would lose its guard";
 /// How often the operator follows the advice about removed guards, for one file and one gateway.
-const SHADOW_STEPS_MAX: usize = 4;
+const SHADOW_STEPS_MAX: usize = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Way {
@@ -147,13 +147,11 @@ impl World<'_> {
 
     pub(super) async fn deploy(&mut self, member: usize, random: &mut Random) -> Result<(), End> {
         let way = random.one_of(&[Way::Reload, Way::Reload, Way::Restart]);
-        let mut last_refusal = String::new();
-        for _ in 0..SHADOW_STEPS_MAX {
+        for step in 0..SHADOW_STEPS_MAX {
             let Some(refusal) = self.deploy_as(member, way).await? else { return Ok(()) };
-            // If the step has not helped, this gateway's route only has the name of the one that is meant.
-            let named = (refusal != last_refusal).then_some(refusal.as_str());
-            self.pass_through_shadow_mode(member, way, named.unwrap_or_default(), random).await?;
-            last_refusal = refusal;
+            // If the first step has not helped, this gateway's file lacks some of the routes that are meant.
+            let named = if step == 0 { refusal.as_str() } else { "" };
+            self.pass_through_shadow_mode(member, way, named, random).await?;
         }
         Err(self.fail(Fault::DeadEnd, "shadow mode did not help".to_owned()))
     }

@@ -2,6 +2,7 @@
 //! so that a gateway which applies an overlap wrongly does not provide its own excuse.
 
 use oncegate_operations::{Endpoint, OldRule, Policy, Request, Seconds, is_path_of, is_variant_of};
+use oncegate_policy::routes::PolicySet;
 use serde_json::Value;
 
 use super::policy_file::old_rule;
@@ -30,7 +31,10 @@ pub(super) fn of(member: &Member, policy: &Policy, request: &Request) -> Vec<Old
     let now = clock::seconds();
     let mut overlaps = Vec::new();
     let mut fingerprints = vec![guard.rule.fingerprint];
-    for (table, rule) in member.file.routes[position].overlaps.iter().zip(rules) {
+    let tables = member.file.routes[position].overlaps.iter().enumerate();
+    let with_effect =
+        tables.filter(|(index, _)| !is_without_effect(&generation.policy, position, *index));
+    for ((_, table), rule) in with_effect.zip(rules) {
         let old = OldRule { until: end_of(table), ..old_rule(rule) };
         fingerprints.extend((now < old.until).then_some(old.rule.fingerprint));
         overlaps.extend(applies_to(table, request.endpoint).then_some(old));
@@ -41,6 +45,12 @@ pub(super) fn of(member: &Member, policy: &Policy, request: &Request) -> Vec<Old
         now < old.until + if has_other_fingerprint { LIFETIME * guard.retention } else { 0 }
     });
     overlaps
+}
+
+/// Whether the gateway has left out a table because it repeats the settings of its route.
+fn is_without_effect(policy: &PolicySet, route: usize, table: usize) -> bool {
+    let field = format!("route[{route}].overlap[{table}]");
+    policy.warnings.iter().any(|it| it.field == field && it.note.starts_with("has no effect"))
 }
 
 pub(super) fn end_of(table: &Value) -> Seconds {
