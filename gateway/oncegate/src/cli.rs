@@ -117,7 +117,7 @@ pub(crate) fn start_log(arguments: &Arguments) -> std::io::Result<()> {
     } else if matches!(arguments.command, Command::Demo(_)) {
         demo::LOG_FILTER
     } else {
-        "info,fjall=warn,lsm_tree=warn"
+        "info,fjall=warn,lsm_tree=warn,notify=warn"
     };
     if matches!(arguments.command, Command::Serve(_)) {
         process_log::start()?;

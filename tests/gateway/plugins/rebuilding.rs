@@ -71,7 +71,7 @@ fn a_build_that_fails_leaves_the_last_good_component() {
         let built_at = modified();
 
         let (shown, code) = project.build("wrong", "pass");
-        assert!(code == 2 && shown.contains("own.wasm is unchanged"), "{shown}");
+        assert!(code == 2 && shown.contains("own.wasm was not written"), "{shown}");
         assert!(
             project.has("own.wasm", "good") && project.has(".builds/untested/own.wasm", "wrong")
         );

@@ -64,8 +64,7 @@ impl Source {
                 "This gateway does not show all policies that served before. If a route or a setting returns, compare \
                  with the store."
             }
-            Self::EmptyStore => "the store remembers no policies",
-            Self::Gateway { is_partial: false } | Self::Store => return None,
+            Self::Gateway { is_partial: false } | Self::Store | Self::EmptyStore => return None,
         })
     }
 }
@@ -114,7 +113,15 @@ pub(super) async fn compare(
                 "  a gateway that starts with this policy loses no keys without a warning"
             )?;
         }
-        Source::Files { .. } | Source::Status | Source::Gateway { .. } | Source::EmptyStore => {}
+        Source::EmptyStore => {
+            let store = settings.store.address.place();
+            writeln!(
+                out,
+                "warning: nothing was compared, because the store {store} remembers no policy. If your gateways get \
+                 their store from `--store` or a variable, set ONCEGATE_STORE__URL here"
+            )?;
+        }
+        Source::Files { .. } | Source::Status | Source::Gateway { .. } => {}
     }
     Ok(())
 }

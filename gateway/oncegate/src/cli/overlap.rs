@@ -104,8 +104,9 @@ pub(super) fn describe(out: &mut impl Write, carried: &Carried) -> io::Result<()
             if rule.is_of_fingerprint {
                 writeln!(
                     out,
-                    "The new fingerprint takes effect at {until}. If all gateways have this policy sooner, you can write \
-                     an earlier time. Leave the overlap in the policy after that time, until this command removes it."
+                    "The new fingerprint takes effect at {until}, except for `accounts`, which applies to new keys at \
+                     once. If all gateways have this policy sooner, you can write an earlier time. Leave the overlap in \
+                     the policy after that time, until this command removes it."
                 )?;
             }
         }

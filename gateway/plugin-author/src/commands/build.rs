@@ -82,7 +82,9 @@ impl Build {
             judge(&loader, &plugin, &requests, &run).await
         };
         let passed = tested.await.inspect_err(|_| {
-            print_stderr(format_args!("note: {component} is unchanged; this build is in {file}"));
+            print_stderr(format_args!(
+                "note: {component} was not written; this build is in {file}"
+            ));
         })?;
 
         builds.publish(&bytes)?;

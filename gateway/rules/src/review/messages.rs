@@ -101,8 +101,8 @@ pub(super) fn warning(verdict: &Verdict<'_>, old: &OldRule<'_>, now: SystemTime)
     Some(match reason {
         Reason::NoRecords => return None,
         Reason::Rollback => format!(
-            "{changes}: this returns to earlier settings. It needs no overlap, unless a gateway has stored a request \
-             that only the newer settings find"
+            "{changes}: this returns to earlier settings. It needs no overlap, because no request is known that only \
+             the newer settings find. If a gateway has stored one, the reload or startup is refused"
         ),
         Reason::DeadAuthenticator => format!(
             "{changes}: the earlier authenticator has never identified a caller, so it needs no overlap"

@@ -146,7 +146,8 @@ impl SamplePolicy<'_> {
         let host = host_name(&parts).unwrap_or_default();
         let matched = find_route(self.policy, &host, &mut parts);
         let matched = matched.map_err(|problem| problem.message())?;
-        let matched = matched.ok_or("the policy has no route for it")?;
+        let matched = matched
+            .ok_or("the policy has no route for it; change the request, or a route's `match`")?;
         Ok(RoutedSample { route: matched.route, params: matched.params, parts })
     }
 }

@@ -50,7 +50,7 @@ pub(super) fn print(
         )),
     }
     let store = policy.store.as_deref().unwrap_or(
-        "./data, in the directory from which you start the gateway, unless store.url is set.",
+        "./data, in the directory from which you start the gateway, unless store.url or `serve --store` names another store.",
     );
     writeln!(out, "The records are kept in {store}")?;
     if policy.has_secret {
@@ -91,7 +91,11 @@ pub(super) fn print(
     for example in before_traffic::examples(file, &policy.text) {
         writeln!(out, "note: {example}")?;
     }
-    writeln!(out, "\nStart the gateway:\n\n  oncegate serve --config {config}\n")?;
+    let start = match setup.replaced {
+        Some(_) => "A gateway that serves this file reloads it by itself. If none runs, start one",
+        None => "Start the gateway",
+    };
+    writeln!(out, "\n{start}:\n\n  oncegate serve --config {config}\n")?;
 
     let listen = policy.loaded.settings.listener.address;
     let routes = &policy.loaded.policy;
