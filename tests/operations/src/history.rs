@@ -32,6 +32,8 @@ pub struct Deployment {
     pub is_startup: bool,
     /// Whether an overlap in its file has no `match`, as if the operator had written it.
     pub has_open_overlap: bool,
+    /// The rules of all its overlaps.
+    pub old_rules: Vec<Rule>,
 }
 
 /// One request, and what became of it.
@@ -212,6 +214,20 @@ impl History {
     /// The rules that routes have enforced, for any request, and that `old` repeats.
     pub(crate) fn enforced_versions(&self, old: &Rule) -> Vec<&Rule> {
         self.enforced_rules().filter(|rule| old.repeats(rule)).collect()
+    }
+
+    /// Whether a route had enforced this old rule before any overlap had it. A first `scope_fallback` is growth, and
+    /// another one makes another rule.
+    pub(crate) fn has_served_before_overlap(&self, old: &Rule) -> bool {
+        let is_version = |rule: &Rule| {
+            old.repeats(rule)
+                && rule.fingerprint == old.fingerprint
+                && (rule.fallback.is_empty() || rule.fallback == old.fallback)
+        };
+        let before = self.deployments.iter().take_while(|it| !it.old_rules.iter().any(is_version));
+        let routes = before.flat_map(|deployment| &deployment.policy.routes);
+        let mut guards = routes.filter_map(|route| route.guard.as_ref());
+        guards.any(|guard| !guard.is_shadow && is_version(&guard.rule))
     }
 
     /// Whether a route has enforced a rule with the operation and the scope of `old`.

@@ -105,7 +105,7 @@ impl Policy {
         self.route_for(endpoint)?.guard.as_ref()
     }
 
-    /// The guard of the path as routes spell it, and those whose pattern matches the path only as a variant.
+    /// The guards of the other spellings of the path, and those whose pattern matches the path only as a variant.
     pub(crate) fn guards_for_other_spelling(&self, endpoint: Endpoint) -> Vec<&Guard> {
         let is_variant = |route: &&Route| {
             route.pattern.admits(endpoint)
@@ -113,8 +113,8 @@ impl Policy {
                 && !is_path_of(route.pattern.path, endpoint.path)
         };
         let by_pattern = self.routes.iter().filter(is_variant).flat_map(|route| &route.guard);
-        let of_usual = endpoint.as_routes_spell_it().and_then(|usual| self.guard_for(usual));
-        by_pattern.chain(of_usual).collect()
+        let of_others = endpoint.other_spellings().filter_map(|other| self.guard_for(other));
+        by_pattern.chain(of_others).collect()
     }
 }
 

@@ -146,9 +146,13 @@ impl Sent {
 }
 
 impl Endpoint {
-    /// The same without capital letters and a trailing slash, which no route has. `None` if it has neither.
-    pub(crate) fn as_routes_spell_it(self) -> Option<Self> {
-        ["/Pay", "/pay/"].contains(&self.path).then_some(Self { path: "/pay", ..self })
+    /// The same with each other spelling of its path that clients send.
+    pub(crate) fn other_spellings(self) -> impl Iterator<Item = Self> {
+        const SPELLINGS: [&str; 3] = ["/pay", "/Pay", "/pay/"];
+        let others = SPELLINGS.into_iter().filter(move |path| *path != self.path);
+        others
+            .filter(move |_| SPELLINGS[1..].contains(&self.path))
+            .map(move |path| Self { path, ..self })
     }
 }
 

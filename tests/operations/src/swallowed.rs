@@ -200,7 +200,7 @@ fn common_records(history: &History, first: &Attempt, attempt: &Attempt) -> Vec<
     });
     let read = history.lookups(attempt);
     let mut written = history.lookups(first);
-    written.extend(held_for_earlier_tenant(first, &written, &read));
+    written.extend(held_for_earlier_version(first, &written, &read));
     written.extend(by_present_rule);
     let mut exceptions = exceptions_between(history, first, &written, attempt, &read);
 
@@ -211,17 +211,21 @@ fn common_records(history: &History, first: &Attempt, attempt: &Attempt) -> Vec<
     exceptions
 }
 
-/// After a rule has got more entries in `tenant`, a request also holds the record of the rule as it was before.
-fn held_for_earlier_tenant<'a>(
+/// A rule can get entries in `tenant`, an `optional_scope` or a cookie for guests without an overlap. A request then
+/// also holds the record of the rule as it was before.
+fn held_for_earlier_version<'a>(
     first: &Attempt,
     written: &[Lookup<'a>],
     read: &[Lookup<'a>],
 ) -> Vec<Lookup<'a>> {
     let held = |earlier: &Lookup<'a>| {
+        let identity = earlier.rule.identity(&first.request);
+        let identity = identity.or_else(|| earlier.rule.identity_of_machine(&first.request))?;
         let later = written.iter().find(|later| {
-            later.rule.scope != earlier.rule.scope && later.rule.repeats(earlier.rule)
+            later.rule.repeats(earlier.rule)
+                && later.identity != identity
+                && without_details(&later.identity) == without_details(&identity)
         })?;
-        let identity = earlier.rule.identity(&first.request)?;
         Some(Lookup { rule: earlier.rule, identity, until: later.until })
     };
     read.iter().filter_map(held).collect()
@@ -347,12 +351,7 @@ fn standing(history: &History, attempt: &Attempt, lookup: &Lookup<'_>) -> Option
         return Some(Exception::TriedVersionKept);
     }
 
-    // A first `scope_fallback` is growth. Another one makes another rule.
-    let has_served = served.iter().any(|it| {
-        it.fingerprint == old.fingerprint && (it.fallback.is_empty() || it.fallback == old.fallback)
-    });
-    let has_open_overlap = history.deployments.iter().any(|earlier| earlier.has_open_overlap);
-    (has_open_overlap && !has_served).then_some(Exception::OverlapAsWritten)
+    (!history.has_served_before_overlap(old)).then_some(Exception::OverlapAsWritten)
 }
 
 /// Whether the old rule has had the request's host and method, with another spelling of its path.

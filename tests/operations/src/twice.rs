@@ -360,13 +360,13 @@ fn excuse_of_deployment(
     if std::ptr::eq(later, own) {
         return None;
     }
+    if guard.forgets && guard.rule != *lookup.rule {
+        return Some(Exception::Forgotten);
+    }
     if identity.as_ref() == Some(&lookup.identity) {
         let is_rollback = later.file < own.file && guard.rule != *lookup.rule;
         let has_other_identity = identity != guard.rule.identity(&retry.request);
         return (is_rollback && has_other_identity).then_some(Exception::RolledBack);
-    }
-    if guard.forgets {
-        return Some(Exception::Forgotten);
     }
     if later.began <= first.at && began_on_empty_store(history, later) {
         return Some(Exception::EmptyStore);

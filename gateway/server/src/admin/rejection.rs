@@ -145,7 +145,7 @@ impl Rejection {
                 (S::CONFLICT, "fence-moved", "The record has changed since you looked at it")
             }
             Self::Store(_) => {
-                (S::SERVICE_UNAVAILABLE, "store-unavailable", "The store did not answer")
+                (S::SERVICE_UNAVAILABLE, "store-unavailable", "The store did not respond")
             }
             Self::StoreMarked(_) => {
                 (S::SERVICE_UNAVAILABLE, "store-unavailable", "The store takes no changes")

@@ -34,6 +34,10 @@ const REQUEST: Request = Request {
     body: Body { id: 4, amount: 5, sent_at: 0 },
 };
 const REVOKED: Request = Request { is_revoked: true, ..REQUEST };
+const REFRESHED: Request = Request {
+    token: Some(Token::User { issuer: Issuer::North, name: "ana", tenant: [None; 2], serial: 1 }),
+    ..REQUEST
+};
 /// A machine sends it for a guest.
 const GUEST: Request = Request {
     token: Some(Token::Machine { issuer: Issuer::North, has_subject: false, serial: 0 }),
@@ -591,10 +595,56 @@ fn a_takeover_keeps_the_retention_of_the_record_that_refuses_a_refreshed_token()
         world.expect_response_from_receipt(REQUEST).await;
 
         world.pass(15 * MINUTE).await;
-        let token =
-            Token::User { issuer: Issuer::North, name: "ana", tenant: [None; 2], serial: 1 };
-        let refreshed = Request { token: Some(token), ..REQUEST };
-        assert_eq!(world.attempt(refreshed).await, Outcome::Withheld);
+        assert_eq!(world.attempt(REFRESHED).await, Outcome::Withheld);
+    });
+}
+
+#[test]
+fn a_request_that_passes_a_record_by_leaves_that_of_its_subject_alone() {
+    case(async |world| {
+        let with = |key| guard(&[key], Scope::Header(Credential::Authorization), &[]);
+        world.serve(with(KeySource::OrderId)).await;
+        world.store_other_request().await;
+        world.serve(with(KeySource::OrderHeader)).await;
+        world.expect_execution(REQUEST).await;
+        world.expect_other_execution(Request { order_key: Some(7), ..REQUEST }).await;
+
+        world.serve(with(KeySource::KeyHeader)).await;
+        assert_eq!(world.attempt(Request { key: None, ..REFRESHED }).await, Outcome::Withheld);
+    });
+}
+
+#[test]
+fn a_throttled_request_frees_records_that_its_retry_could_not_take_over() {
+    case(async |world| {
+        let by_token = Scope::Header(Credential::Authorization);
+        world.serve(guard(&[KeySource::KeyHeader], by_token, &[])).await;
+        world.store_other_request().await;
+        world
+            .serve(Guard { has_receipts: true, ..guard(&[KeySource::Content], ACCOUNT, &[]) })
+            .await;
+        let body = Body { id: 12, ..REQUEST.body };
+        world.expect_other_execution(Request { key: Some(12), body, ..REQUEST }).await;
+
+        let of_visitor = Request { key: Some(6), token: Some(Token::Placeholder), ..REQUEST };
+        world.send_throttled(0, &of_visitor).await;
+        world.expect_execution(of_visitor).await;
+    });
+}
+
+#[test]
+fn a_record_that_a_team_holds_under_an_old_rule_is_not_that_of_its_organization() {
+    case(async |world| {
+        let of = |tenant| {
+            let token = Token::User { issuer: Issuer::North, name: "ana", tenant, serial: 0 };
+            Request { key: None, token: Some(token), ..REQUEST }
+        };
+        world.serve(guard(&[KeySource::Content], users(2), &[])).await;
+        world.store_other_request().await;
+        world.serve(guard(&[KeySource::KeyHeader], users(1), &[])).await;
+
+        world.expect_other_execution(of([Some("acme"), Some("sales")])).await;
+        assert_eq!(world.attempt(of([Some("acme"), None])).await, Outcome::Mismatch);
     });
 }
 

@@ -7,6 +7,7 @@ use oncegate_rules::history::KeyHistory;
 
 use super::edits;
 use super::node::Node;
+use super::overlaps;
 use super::policy_file::PolicyFile;
 use super::steps::Random;
 use super::world::{End, Member, World};
@@ -315,14 +316,15 @@ impl World<'_> {
             self.deployed.push(file.clone());
         }
         self.members[member].deployment = self.history.deployments.len();
-        let mut overlaps = file.routes.iter().flat_map(|entry| &entry.overlaps);
+        let mut tables = file.routes.iter().flat_map(|entry| &entry.overlaps);
         let deployment = Deployment {
             policy: file.policy(),
             file: file.number,
             began: clock::seconds(),
             ended: None,
             is_startup: way == Way::Restart,
-            has_open_overlap: overlaps.any(|table| table.get("match").is_none()),
+            has_open_overlap: tables.any(|table| table.get("match").is_none()),
+            old_rules: overlaps::rules_of(&self.members[member]),
         };
         self.history.deployments.push(deployment);
         self.late_since =

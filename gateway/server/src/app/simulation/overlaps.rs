@@ -1,7 +1,9 @@
 //! Tells the model which overlaps apply to a request. Their requests and their ends are read from the operator's file,
 //! so that a gateway which applies an overlap wrongly does not provide its own excuse.
 
-use oncegate_operations::{Endpoint, OldRule, Policy, Request, Seconds, is_path_of, is_variant_of};
+use oncegate_operations::{
+    Endpoint, OldRule, Policy, Request, Rule, Seconds, is_path_of, is_variant_of,
+};
 use oncegate_policy::routes::PolicySet;
 use serde_json::Value;
 
@@ -45,6 +47,13 @@ pub(super) fn of(member: &Member, policy: &Policy, request: &Request) -> Vec<Old
         now < old.until + if has_other_fingerprint { LIFETIME * guard.retention } else { 0 }
     });
     overlaps
+}
+
+/// The rules of all overlaps of a gateway.
+pub(super) fn rules_of(member: &Member) -> Vec<Rule> {
+    let generation = member.node.gateway.generation.load();
+    let guards = generation.policy.routes.iter().filter_map(|route| route.guard.as_ref());
+    guards.flat_map(|guard| guard.overlap.rules()).map(|old| old_rule(old).rule).collect()
 }
 
 /// Whether the gateway has left out a table because it repeats the settings of its route.

@@ -373,7 +373,7 @@ impl<'a> World<'a> {
     }
 
     /// The API refuses the request with 429, which must leave no trace. The client then sends it again.
-    async fn send_throttled(&mut self, member: usize, request: &Request) {
+    pub(super) async fn send_throttled(&mut self, member: usize, request: &Request) {
         self.api.lock().current =
             Visit { is_throttled: true, is_revoked: request.is_revoked, ..Visit::default() };
         let gateway = Arc::clone(&self.members[member].node.gateway);

@@ -16,7 +16,9 @@ pub(crate) fn is_sent_again(keyed: &Keyed, permit: &Dispatched) -> bool {
     let request = &keyed.buffered;
     let operation = request.context.operation();
     let reservation = permit.reservation();
+    // A retry takes over a closed record only after another one of the same execution.
     keyed.plan.receipts.is_some()
+        && reservation.records.first().is_some_and(|first| first.keeps_response)
         && reservation.records.iter().all(|it| owner::has_receipt(&it.claim.owner, operation))
         && reservation.fence().is_some_and(|fence| may_resend(request, operation, fence))
 }

@@ -467,7 +467,7 @@ impl<'a> Attempt<'a> {
             let label = label.map_err(|error| failed("label", error))?;
             let label = label.as_ref();
             let written_for = old_rules::written_for(context, plan, label);
-            if conflict::is_left_over(planned, &record, label, clock::now()) {
+            if conflict::is_left_over(plan, planned, &record, label, written_for, clock::now()) {
                 Action::Replace(Evidence::OperatorForgets)
             } else if planned.superseded.is_some()
                 && matches!(verdict, ReserveVerdict::Unknown { .. })

@@ -159,15 +159,19 @@ pub(crate) fn judge(
 
 /// Whether `record` is left over from an execution with this request's own token. The request holds the record of
 /// that token, so an operator, a probe or a deliberate repeat has freed the key, or the request has taken it over.
+/// A request that passes this record by has passed that of the token by too.
 pub(crate) fn is_left_over(
+    plan: &Plan,
     planned: &PlannedRecord,
     record: &Record,
     label: Option<&Label>,
+    written_for: WrittenFor,
     now: Timestamp,
 ) -> bool {
     planned.access == Access::Closed(Unproven::OtherToken)
         && label.is_some_and(|label| label.caller == planned.scope)
         && !is_running(record, now)
+        && written_for.standing(plan, planned) != Standing::PassedBy
 }
 
 /// Whether a probe with this request's key and scope would ask about the execution that left

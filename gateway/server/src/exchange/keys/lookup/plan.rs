@@ -43,7 +43,7 @@ pub(crate) struct Plan {
     /// If only overlaps find the request's key and caller: when the last of them ends.
     pub(crate) protected_until: Option<SystemTime>,
     pub(crate) found_by: FoundBy,
-    /// Whether a request for a tenant may be holding the primary record. See [`super::tenants`].
+    /// Whether a request for a tenant may be holding one of the records. See [`super::tenants`].
     pub(crate) may_be_held_by_tenant: bool,
     /// Whether the caller is a credential, whose records a user may be holding. See [`super::credentials`].
     pub(crate) may_be_held_by_user: bool,
