@@ -62,6 +62,8 @@ pub struct OldRule {
     pub rule: Rule,
     /// After this time, only its fingerprint counts.
     pub until: Seconds,
+    /// `None` if the table leaves it out.
+    pub retention: Option<Seconds>,
 }
 
 /// What the gateway did with a request.

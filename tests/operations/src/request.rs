@@ -146,13 +146,15 @@ impl Sent {
 }
 
 impl Endpoint {
-    /// The same with each other spelling of its path that clients send.
+    /// Whether its path has a capital letter or a trailing slash, which no route has.
+    pub(crate) fn is_variant(self) -> bool {
+        ["/Pay", "/pay/"].contains(&self.path)
+    }
+
+    /// If it is a variant: the same with each other spelling of its path that clients send.
     pub(crate) fn other_spellings(self) -> impl Iterator<Item = Self> {
-        const SPELLINGS: [&str; 3] = ["/pay", "/Pay", "/pay/"];
-        let others = SPELLINGS.into_iter().filter(move |path| *path != self.path);
-        others
-            .filter(move |_| SPELLINGS[1..].contains(&self.path))
-            .map(move |path| Self { path, ..self })
+        let all = ["/pay", "/Pay", "/pay/"].into_iter().map(move |path| Self { path, ..self });
+        all.filter(move |other| self.is_variant() && *other != self)
     }
 }
 

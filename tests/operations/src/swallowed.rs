@@ -3,7 +3,7 @@
 use crate::apart::{is_apart_for_writer, must_be_apart, own_identity};
 use crate::exception::Exception;
 use crate::history::{Attempt, Deployment, History, Lookup, Outcome};
-use crate::request::{Request, restricted};
+use crate::request::{Endpoint, Request, restricted};
 use crate::rule::{Caller, Identity, Key, KeySource, Rule, Scope};
 use crate::unverified::{is_closed, may_share_record};
 use crate::{Fault, Verdict};
@@ -165,6 +165,14 @@ fn marked_as_credential<'a>(history: &'a History, attempt: &'a Attempt) -> Vec<L
         };
         marked.extend(history.lookups(attempt).into_iter().filter(is_entry));
     }
+
+    // If only an old rule verifies the user, the record by the route's own fallback is the second one.
+    let (of_user, of_credential): (Vec<_>, Vec<_>) =
+        history.lookups(attempt).into_iter().partition(|it| it.identity.caller.is_verified());
+    let is_own_fallback = |it: &Lookup<'_>| it.until.is_none() && !it.rule.fallback.is_empty();
+    if !of_user.is_empty() {
+        marked.extend(of_credential.into_iter().filter(is_own_fallback));
+    }
     marked
 }
 
@@ -276,7 +284,9 @@ fn is_alive(history: &History, first: &Attempt, written: &Lookup<'_>, attempt: &
     let mut retentions: Vec<_> = originals.iter().map(|original| original.retention).collect();
     let keeps_its_own =
         !originals.is_empty() && written.rule.may_merge(&guard.rule) && written.rule.derives_keys();
-    if !keeps_its_own || first.is_unknown() {
+    let may_have_grown = first.request.endpoint.is_variant()
+        && history.deployments.iter().any(|earlier| earlier.has_open_overlap);
+    if !keeps_its_own || may_have_grown || first.is_unknown() {
         retentions.push(guard.retention);
     }
     // `standing` decides whether the rule may have a request that it never had.
@@ -354,11 +364,12 @@ fn standing(history: &History, attempt: &Attempt, lookup: &Lookup<'_>) -> Option
     (!history.has_served_before_overlap(old)).then_some(Exception::OverlapAsWritten)
 }
 
-/// Whether the old rule has had the request's host and method, with another spelling of its path.
+/// Whether the old rule has had the request's host, with another spelling of its path.
 fn has_had_other_spelling(history: &History, old: &Rule, attempt: &Attempt) -> bool {
+    let endpoints = ["POST", "PUT"].map(|method| Endpoint { method, ..attempt.request.endpoint });
     let policies = history.deployments.iter().map(|deployment| &deployment.policy);
-    let mut guards =
-        policies.flat_map(|policy| policy.guards_for_other_spelling(attempt.request.endpoint));
+    let mut guards = policies
+        .flat_map(|policy| endpoints.iter().flat_map(|it| policy.guards_for_other_spelling(*it)));
     guards.any(|guard| !guard.is_shadow && old.repeats(&guard.rule))
 }
 

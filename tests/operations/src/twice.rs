@@ -316,7 +316,9 @@ fn excuse_of_old_rule(
 ) -> Option<Exception> {
     let old = lookup.rule;
     let originals = history.originals_in_any_spelling(old, first);
-    let original = originals.iter().map(|original| original.retention).min();
+    // A rule that has never had the request applies as its table is written.
+    let written = || first.overlaps.iter().find(|table| table.rule == *old)?.retention;
+    let original = originals.iter().map(|original| original.retention).min().or_else(written);
     if expiry(history, first, guard) <= retry.at {
         return Some(Exception::Expired);
     }

@@ -649,6 +649,37 @@ fn a_record_that_a_team_holds_under_an_old_rule_is_not_that_of_its_organization(
 }
 
 #[test]
+fn a_revoked_credential_does_not_take_over_the_record_that_its_user_has_held() {
+    case(async |world| {
+        let with = |scope, fallback| Guard {
+            has_receipts: true,
+            ..guard(&[KeySource::KeyHeader], scope, fallback)
+        };
+        world.serve(with(Scope::Members, &[Credential::ApiKey])).await;
+        world.store_other_request().await;
+        world.lose_responses_to(REQUEST).await;
+        world.serve(with(Scope::Partners, &[])).await;
+
+        assert_eq!(world.attempt(REVOKED).await, Outcome::Held);
+    });
+}
+
+#[test]
+fn a_resolved_outcome_blocks_equal_content_only_for_the_retention_of_its_rule() {
+    case(async |world| {
+        let with = |key, retention| Guard { retention, ..guard(&[key], ACCOUNT, &[]) };
+        world.serve(with(KeySource::Content, 10 * MINUTE)).await;
+        world.store_other_request().await;
+        world.serve(with(KeySource::KeyHeader, DAY)).await;
+        world.lose_responses_to(REQUEST).await;
+        assert_eq!(world.members[0].node.resolve_unknown().await, 2);
+
+        world.pass(60 * MINUTE).await;
+        world.expect_other_execution(Request { key: None, ..REQUEST }).await;
+    });
+}
+
+#[test]
 fn a_resolved_outcome_has_the_retention_of_each_old_rule_that_protects_it() {
     case(async |world| {
         let with = |key, retention| Guard { retention, ..guard(&[key], ACCOUNT, &[]) };

@@ -234,7 +234,8 @@ pub(super) fn old_rule(old: &OldKeys) -> OldRule {
     let keys = old.plugins.iter().map(key_source).collect();
     let fallback = old.fallback().iter().map(credential).collect();
     let rule = Rule { operation: old.operation.to_string(), keys, scope, fallback, fingerprint };
-    OldRule { rule, until: since_1970(old.until).as_secs() }
+    let retention = old.retention.map(|retention| retention.as_secs());
+    OldRule { rule, until: since_1970(old.until).as_secs(), retention }
 }
 
 pub(super) fn issuer_name(issuer: Issuer) -> &'static str {

@@ -24,6 +24,8 @@ pub(crate) struct Takeover {
     /// The random number that gave that execution a receipt of its own. `None` if only the key's receipt can show
     /// whether it has run.
     pub(crate) serial: Option<Serial>,
+    /// Whether a plugin has made the key of the record.
+    pub(crate) is_derived: bool,
     /// `None` if its record has gone meanwhile.
     execution: Option<ExecutionId>,
     /// The retention that its first attempt was promised. Zero if the record does not say.
@@ -61,12 +63,16 @@ pub(crate) async fn takeover(
         return Ok(None);
     }
 
+    let is_derived = planned.is_derived;
     let Some(record) = store.peek(&planned.identity).await? else {
         // It was resolved as not executed, or the store has lost it. Either way the key is free.
-        return Ok(Some(Takeover::default()));
+        return Ok(Some(Takeover { is_derived, ..Takeover::default() }));
     };
-    // Any further record, such as that of a user's credential, goes with the execution that has made it.
-    if !has_receipt && !earlier.iter().any(|takeover| takeover.continues(&record)) {
+    // Any further record, such as that of a user's credential, goes with the execution that has made it. That is so
+    // even if it is an ordinary record for this request, because the execution has sent another receipt.
+    let is_further_record =
+        !has_receipt || (planned.superseded.is_none() && owner::is_superseded(&record.claim.owner));
+    if is_further_record && !earlier.iter().any(|takeover| takeover.continues(&record)) {
         return Ok(None);
     }
     // This is the record that the guests of a machine share (see `lookup/guests.rs`). Only the guest who made it
@@ -85,5 +91,5 @@ pub(crate) async fn takeover(
     let Label { serial, retention, provenance, .. } =
         label::of(store, &planned.identity, &record).await?.unwrap_or_default();
     let execution = Some(owner::execution_of(&record.claim.owner));
-    Ok(Some(Takeover { serial, execution, retention, provenance }))
+    Ok(Some(Takeover { serial, is_derived, execution, retention, provenance }))
 }

@@ -140,22 +140,12 @@ pub(crate) async fn reserve_all(
             true => (Action::Respond(verdict), planned.fingerprint),
             false => Box::pin(attempt.resolve_conflict(planned, verdict)).await?,
         };
-        // The record of a JWT's subject goes with that of its token, so a takeover replaces it.
-        let mut is_continued = planned.access == Access::Closed(Unproven::OtherToken);
         if keyed.plan.receipts.is_some()
             && matches!(action, Action::Respond(ReserveVerdict::Unknown { .. }))
             && let Some(verdict) = Box::pin(attempt.take_over(planned, fingerprint)).await?
         {
             action = Action::Respond(verdict);
-            is_continued = true;
         }
-        // The route's retention may have been shortened since the first attempt.
-        let retention = match attempt.takeovers.last() {
-            Some(takeover) if is_continued && planned.role != Role::Old => {
-                planned.retention.max(takeover.retention)
-            }
-            Some(_) | None => planned.retention,
-        };
         attempt.has_record_of_user |=
             planned.is_of_user && matches!(action, Action::Respond(ReserveVerdict::Proceed { .. }));
         let refused = |verdict| Ok(ReserveOutcome::Refused { verdict, identity: planned.identity });
@@ -165,7 +155,7 @@ pub(crate) async fn reserve_all(
                     identity: planned.identity,
                     fingerprint,
                     claim: Claim { owner: attempt.owner_at(&planned.identity), fence },
-                    retention,
+                    retention: attempt.retention_of(planned),
                     refuse_for: planned.refuse_for,
                     keeps_response: !planned.access.is_closed(),
                     call_ends: now.after(context.route.upstream_timeout),
@@ -278,6 +268,8 @@ struct Attempt<'a> {
     label: Label,
     /// One for each record that was taken over.
     takeovers: Vec<Takeover>,
+    /// The longest retention among those of them that the route's own rule gives.
+    promised_retention: Duration,
     /// Whether the records show that their request may be sent again with its receipt.
     is_resendable: bool,
     /// Whether it has reserved a record whose caller an authenticator has identified.
@@ -298,6 +290,7 @@ impl<'a> Attempt<'a> {
                 ..label_of(keyed, &keyed.plan.key)
             },
             takeovers: Vec::new(),
+            promised_retention: Duration::ZERO,
             is_resendable: receipts::has_known_handler(keyed),
             has_record_of_user: false,
         }
@@ -321,6 +314,15 @@ impl<'a> Attempt<'a> {
     /// The plan lists the records of users first, so the result for a record is the same each time.
     fn as_reserved(&self, planned: &PlannedRecord) -> PlannedRecord {
         if self.has_record_of_user { *planned } else { planned.without_record_of_user() }
+    }
+
+    /// The route's retention may have been shortened since the attempt that this one takes over. That attempt's promise
+    /// holds for each record that the route's own rule gives, such as that of a JWT's subject.
+    fn retention_of(&self, planned: &PlannedRecord) -> Duration {
+        match planned.role {
+            Role::Own | Role::Auxiliary => planned.retention.max(self.promised_retention),
+            Role::Old => planned.retention,
+        }
     }
 
     /// The owner token for one record of the plan. A record can have its own mark.
@@ -366,8 +368,8 @@ impl<'a> Attempt<'a> {
         let sent_at = Instant::now();
         let mut backoff = BACKOFF;
         let mut may_be_applied = false;
-        // A resolved outcome is kept for the label's retention, and an old rule may promise a longer one.
-        self.label.retention = planned.retention.max(keyed.plan.primary.retention);
+        // A resolved outcome is kept for the label's retention, and each rule promises its own.
+        self.label.retention = planned.retention;
         let result = loop {
             let label = self.label.to_stored();
             let error = match store.reserve(&identity, event.clone(), Some(label)).await {
@@ -564,6 +566,9 @@ impl<'a> Attempt<'a> {
         // A release would forget the earlier execution. Without a permit, the record's lease just ends.
         self.to_release.retain(|(other, _)| *other != identity);
         if matches!(verdict, Ok(ReserveVerdict::Proceed { .. })) {
+            if planned.role != Role::Old {
+                self.promised_retention = self.promised_retention.max(takeover.retention);
+            }
             self.takeovers.push(takeover);
         }
         verdict.map(Some)
@@ -595,9 +600,10 @@ impl<'a> Attempt<'a> {
         let lease = lease(context.guard());
         self.label.retention = self.keyed.plan.primary.retention;
         // A record that was taken over keeps its serial, and new records have this attempt's. If any record has
-        // none, the list is empty.
+        // none, the list is empty. But a client's key needs none, so its record does not count then.
         let new_serial = (self.takeovers.len() < records.len()).then_some(self.label.serial);
-        let serials = self.takeovers.iter().map(|takeover| takeover.serial).chain(new_serial);
+        let counting = self.takeovers.iter().filter(|it| it.is_derived || it.serial.is_some());
+        let serials = counting.map(|takeover| takeover.serial).chain(new_serial);
         let mut serials = serials.collect::<Option<Vec<_>>>().unwrap_or_default();
         serials.sort_unstable();
         serials.dedup();
