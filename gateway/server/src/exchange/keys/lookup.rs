@@ -93,7 +93,7 @@ pub(crate) async fn plan(input: Input<'_>) -> Result<Plan, NoKey> {
         Identities::One(plan) => plan,
         Identities::Several(candidates) => Box::pin(look_first(context, *candidates)).await?,
     };
-    plan.may_be_held_by_tenant = tenants::may_be_held(input);
+    plan.may_be_held_by_tenant = outputs::may_be_held_by_tenant(input);
     plan.may_be_held_by_user = matches!(input.caller.credential, CredentialRole::Caller(_));
     plan.may_be_revoked =
         plan.may_be_held_by_user && credentials::can_forget_a_user(context, context.rule());

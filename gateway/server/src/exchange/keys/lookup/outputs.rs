@@ -160,6 +160,17 @@ pub(super) async fn all<'a>(
     Ok(RuleOutputs { list, no_key, is_never_a_repeat })
 }
 
+/// Whether a tenant may be holding the record by the route's own rule, or by one of its overlaps.
+pub(super) fn may_be_held_by_tenant(Input { context, view, caller }: Input<'_>) -> bool {
+    let may_be_held_under = |old: &OldKeys| {
+        let found = caller.under(&old.scope);
+        found.is_some_and(|found| tenants::may_be_held(context, old.rule(), &found.tenant))
+    };
+
+    tenants::may_be_held(context, context.rule(), &caller.tenant)
+        || running_overlaps(context, view).into_iter().any(may_be_held_under)
+}
+
 /// Whether the key that these plugins find may depend on the principal.
 pub(crate) fn reads_principal(context: &Context, plugins: &[String]) -> bool {
     let mut loaded = plugins.iter().filter_map(|name| context.generation.plugin(name));

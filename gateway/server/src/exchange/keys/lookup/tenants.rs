@@ -13,9 +13,8 @@
 //! With receipts the record is not marked, and is treated like that of an overlap (see [`super::old_rules`]). A
 //! gateway with the earlier setting may send the request again, so the upstream must also have that receipt.
 
-use oncegate_policy::routes::{KeyRule, OldKeys};
+use oncegate_policy::routes::KeyRule;
 
-use super::outputs::{Input, running_overlaps};
 use super::rule_output::{RuleOutput, Source};
 use crate::auth::Tenant;
 use crate::exchange::keys::identity::PluginOutput;
@@ -66,17 +65,9 @@ pub(super) fn apply<'a>(
     first
 }
 
-/// Whether the record by one of the request's rules is also that of an earlier setting, which a tenant may be holding.
-pub(super) fn may_be_held(Input { context, view, caller }: Input<'_>) -> bool {
-    let is_shared = |rule: KeyRule<'_>, tenant: &Tenant| {
-        earlier_tenants(context, rule, tenant, Records::Held).contains(tenant)
-    };
-    let is_shared_under = |old: &OldKeys| {
-        caller.under(&old.scope).is_some_and(|found| is_shared(old.rule(), &found.tenant))
-    };
-
-    is_shared(context.rule(), &caller.tenant)
-        || running_overlaps(context, view).into_iter().any(is_shared_under)
+/// Whether the record by this rule is also that of an earlier setting, which a tenant may be holding.
+pub(super) fn may_be_held(context: &Context, rule: KeyRule<'_>, tenant: &Tenant) -> bool {
+    earlier_tenants(context, rule, tenant, Records::Held).contains(tenant)
 }
 
 /// The tenant by each earlier setting that may have such `records`.
