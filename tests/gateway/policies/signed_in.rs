@@ -176,6 +176,21 @@ async fn the_usual_claims_name_the_tenant_at_the_userinfo_endpoint_of_a_provider
     }
 }
 
+/// The write itself may have changed the organization that the application reports.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_tenant_is_guessed_at_an_endpoint_of_the_application() {
+    let api = Upstream::start().await;
+    let options = "--api json --caller authorization --userinfo /api/userInfo";
+    let (gateway, _directory) = serve(&api.url(), options).await;
+
+    for (organization, expected) in [("a", "fresh"), ("b", "replayed")] {
+        let claims = json!({ "id": "ana", "org_id": organization });
+        api.next(Reply::status(200).json(&claims.to_string()));
+        let response = gateway.send(order(&format!("Bearer for-{organization}"))).await;
+        assert_eq!(response.outcome(), Some(expected), "{organization}");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_text_or_a_whole_number_in_the_json_names_a_user() {
     let (me, api) = (Upstream::start().await, Upstream::start().await);

@@ -7,6 +7,8 @@ use crate::rule::{Identity, Rule};
 
 /// An unknown outcome is kept for this many times the retention.
 pub(crate) const KEEP_UNKNOWN: Seconds = 7;
+/// A policy counts as serving for this long after its last gateway has stopped.
+pub(crate) const STILL_SERVING: Seconds = 72;
 
 /// Everything that the model knows.
 #[derive(Debug, Default)]
@@ -200,6 +202,23 @@ impl History {
                 || first.at <= deployment.began
         };
         self.deployments.iter().enumerate().filter(has_served).map(|(_, deployment)| deployment)
+    }
+
+    /// The deployments that were still serving at the startup `later`, and had its rule for the endpoint of `attempt`.
+    /// Such a startup is never refused.
+    pub(crate) fn joined_by<'a>(
+        &'a self,
+        later: &'a Deployment,
+        attempt: &'a Attempt,
+    ) -> impl Iterator<Item = &'a Deployment> {
+        let rule_of =
+            |it: &'a Deployment| Some(&it.policy.guard_for(attempt.request.endpoint)?.rule);
+        self.deployments.iter().filter(move |earlier| {
+            later.is_startup
+                && earlier.served_between(later.began.saturating_sub(STILL_SERVING), later.began)
+                && rule_of(earlier) == rule_of(later)
+                && earlier.old_rules == later.old_rules
+        })
     }
 
     /// Whether every policy since `first` has enforced its rule for its endpoint, perhaps with another fingerprint.

@@ -410,7 +410,9 @@ fn conflict_of_equal_requests(
     attempt: &Attempt,
 ) -> Option<Exception> {
     let exceptions = common_records(history, first, attempt);
-    let mut refusals = [Exception::TenantAdded, Exception::GuestsShareReceipt].into_iter();
+    let mut refusals =
+        [Exception::TenantAdded, Exception::GuestsShareReceipt, Exception::MachineUnderOldRule]
+            .into_iter();
     let refusal = refusals.find(|refusal| exceptions.contains(refusal));
     if refusal.is_some() || exceptions.is_empty() {
         return refusal;
@@ -427,7 +429,9 @@ fn conflict_of_equal_requests(
     let own_file = history.deployments[first.deployment].file;
     let gives_it_up = |later: &Deployment| {
         let guard = later.policy.guard_for(first.request.endpoint);
-        later.file < own_file || guard.is_some_and(|guard| guard.forgets)
+        // The file may be new, and have the rules of an earlier one.
+        let joins_earlier = history.joined_by(later, first).any(|it| it.file < own_file);
+        later.file < own_file || joins_earlier || guard.is_some_and(|guard| guard.forgets)
     };
     // An overlap keeps the old fingerprint for as long as the route's records can live, and a receipt lives longer.
     let is_over = first.at + written_by.retention.min(read_by.retention) <= attempt.at;

@@ -2,14 +2,13 @@
 
 use crate::apart::{has_passed_by, is_apart_for_writer};
 use crate::exception::Exception;
-use crate::history::{Attempt, Deployment, History, KEEP_UNKNOWN, Lookup, OldRule, Outcome};
+use crate::history::{
+    Attempt, Deployment, History, KEEP_UNKNOWN, Lookup, OldRule, Outcome, STILL_SERVING,
+};
 use crate::policy::Guard;
 use crate::request::{Endpoint, Signature};
 use crate::rule::Rule;
 use crate::{Fault, Seconds, Verdict, unverified};
-
-/// A policy counts as serving for this long after its last gateway has stopped.
-const STILL_SERVING: Seconds = 72;
 
 /// Whether the latest attempt is a retry whose rule has changed since its execution, and to which no exception applies.
 /// These retries are the ones that test a change of policy.

@@ -60,6 +60,9 @@ FROM (SELECT 'the row has no id'::text AS reason) r WHERE o.{status} = {pending}
 const IS_OLD: &str =
     "{status} = {published} AND {published_at} < now() - make_interval(secs => $1)";
 
+/// Narrows [`IS_OLD`] to the rows that a relay has sent. The check at startup may have missed the others.
+const WAS_CLAIMED: &str = " AND {locked_at} IS NOT NULL";
+
 /// The ages in seconds of the oldest unfinished row and of the oldest claim, the number of parked rows, and
 /// whether a claim comes from a relay with another destination or name. `$1` is this relay's prefix for
 /// claims: see `outbox::goal`.
@@ -152,6 +155,8 @@ impl Statements {
             "needs_check",
             fill("(({last_error}::text LIKE {check_pattern}) IS TRUE)", &values),
         ));
+        let may_be_deleted =
+            [IS_OLD, if relay.may_delete_history { "" } else { WAS_CLAIMED }].concat();
         let note_doubt = if relay.destination.gateway().is_some() { NOTE_DOUBT } else { "" };
         values.push(("note_doubt", fill(note_doubt, &values)));
         for (name, part) in if table.is_wholly_readable { claim::BY_PLACE } else { claim::BY_ID } {
@@ -175,7 +180,7 @@ impl Statements {
             give_back: sql(&[GIVE_BACK]),
             return_stuck: sql(&[RETURN_STUCK]),
             park_without_id: (!column("id").is_required).then(|| sql(&[PARK_WITHOUT_ID])),
-            delete_old: sql(&[&delete_some("{table}", IS_OLD, "{published_at}")]),
+            delete_old: sql(&[&delete_some("{table}", &may_be_deleted, "{published_at}")]),
             stats: sql(&[STATS]),
             parked: sql(&[PARKED]),
             return_parked: sql(&[RETURN_PARKED]),

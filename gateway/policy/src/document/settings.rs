@@ -340,7 +340,7 @@ table! {
         /// Start even if Redis may evict records that are still needed.
         "allow_eviction" => allow_eviction: bool { default false; },
         /// Accept a store that can lose acknowledged writes: a Redis that does not sync each write to its
-        /// disk, a PostgreSQL that confirms a commit before it is on disk or has only asynchronous standbys,
+        /// disk, a PostgreSQL that confirms a commit before it is on its disk or on one of its standbys,
         /// or an embedded store in Oncegate's container without a volume.
         "allow_volatile" => allow_volatile: bool { default false; },
         /// Declares that this managed service keeps every acknowledged write: a Redis without an append-only file,

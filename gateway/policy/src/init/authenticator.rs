@@ -95,7 +95,7 @@ impl Userinfo {
 
     /// Whether it is a provider's endpoint, which responds with the claims of a token.
     fn is_openid(&self) -> bool {
-        self.path.to_ascii_lowercase().contains("userinfo")
+        self.endpoint.is_some() && self.path.to_ascii_lowercase().contains("userinfo")
     }
 }
 

@@ -100,7 +100,7 @@ pub fn first_policy(setup: &Setup, new: &NewSecrets) -> Result<FirstPolicy, Stri
     };
     let secrets = match stores_cookies && setup.replaced.is_none() {
         true => format!(
-            "\n# Without this secret, nobody can test a guessed password against the stored hash of a form.\n\
+            "\n# This secret keeps a reader of the store from testing guessed passwords against the hash of a form.\n\
              # Before you share this file, move it to the environment variable ONCEGATE_SECRETS__FINGERPRINT.\n\
              [secrets]\n\
              fingerprint = {}\n",

@@ -595,6 +595,7 @@ impl Fixture {
             access: Access::Owner,
             role: Role::Own,
             is_derived: false,
+            is_by_content: false,
             is_old_scope: false,
             refuse_for: Duration::ZERO,
             had_other_key: false,

@@ -717,3 +717,20 @@ fn an_old_rule_that_had_only_a_variant_gets_no_other_path() {
         assert_eq!(overlaps[0]["match"]["path"], "/orders", "{}", world.log);
     });
 }
+
+#[test]
+fn the_retry_of_a_key_gets_its_own_receipt_and_not_that_of_equal_content() {
+    case(async |world| {
+        let with =
+            |key, retention| Guard { has_receipts: true, retention, ..guard(&[key], ACCOUNT, &[]) };
+        world.serve(with(KeySource::KeyHeader, DAY)).await;
+        world.store_other_request().await;
+        world.lose_responses_to(REQUEST).await;
+        let execution = world.history.attempts.len() - 1;
+
+        world.serve(with(KeySource::Content, 10 * MINUTE)).await;
+        world.expect_other_execution(Request { key: None, ..REQUEST }).await;
+        world.pass(15 * MINUTE).await;
+        assert_eq!(world.attempt(REQUEST).await, Outcome::Replayed { execution, by_receipt: true });
+    });
+}

@@ -14,7 +14,7 @@ use oncegate_core::backoff::Backoff;
 use oncegate_core::{Meaning, Proof, UnknownReason};
 
 use super::header::{Confirmation, attach_for_repeat, confirmation, is_confirmed};
-use super::todays_route::is_sent_again;
+use super::todays_route::may_resend_now;
 use crate::base::problem::Problem;
 use crate::exchange::execution::permit::Dispatched;
 use crate::exchange::execution::stage::{CallOutcome, Keyed, Sent};
@@ -106,13 +106,13 @@ impl Resends {
         }
         let is_due = self.count < RESENDS_MAX
             && self.timeouts < TIMEOUTS_MAX
-            && is_sent_again(keyed, permit)
+            && may_resend_now(keyed, permit)
             && (!was_delivered(&sent)
                 || context.gateway.fleet.receipts.budget.take(context.operation()));
         let is_due = is_due && permit.renewing(pin!(self.pause(keyed))).await;
         let identity = keyed.plan.primary.identity;
         let operation = context.operation();
-        match (is_sent_again(keyed, permit), is_due) {
+        match (may_resend_now(keyed, permit), is_due) {
             (true, true) => {
                 self.count += 1;
                 tracing::info!(

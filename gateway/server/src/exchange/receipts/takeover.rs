@@ -24,8 +24,8 @@ pub(crate) struct Takeover {
     /// The random number that gave that execution a receipt of its own. `None` if only the key's receipt can show
     /// whether it has run.
     pub(crate) serial: Option<Serial>,
-    /// Whether a plugin has made the key of the record.
-    pub(crate) is_derived: bool,
+    /// Whether the key of the record is made from the request's content.
+    pub(crate) is_by_content: bool,
     /// `None` if its record has gone meanwhile.
     execution: Option<ExecutionId>,
     /// The retention that its first attempt was promised. Zero if the record does not say.
@@ -63,10 +63,10 @@ pub(crate) async fn takeover(
         return Ok(None);
     }
 
-    let is_derived = planned.is_derived;
+    let is_by_content = planned.is_by_content;
     let Some(record) = store.peek(&planned.identity).await? else {
         // It was resolved as not executed, or the store has lost it. Either way the key is free.
-        return Ok(Some(Takeover { is_derived, ..Takeover::default() }));
+        return Ok(Some(Takeover { is_by_content, ..Takeover::default() }));
     };
     // Any further record, such as that of a user's credential, goes with the execution that has made it. That is so
     // even if it is an ordinary record for this request, because the execution has sent another receipt.
@@ -91,5 +91,5 @@ pub(crate) async fn takeover(
     let Label { serial, retention, provenance, .. } =
         label::of(store, &planned.identity, &record).await?.unwrap_or_default();
     let execution = Some(owner::execution_of(&record.claim.owner));
-    Ok(Some(Takeover { serial, is_derived, execution, retention, provenance }))
+    Ok(Some(Takeover { serial, is_by_content, execution, retention, provenance }))
 }

@@ -13,12 +13,17 @@ use crate::exchange::execution::stage::{Buffered, Keyed};
 
 /// Whether a retry is sent again if this request ends without an outcome.
 pub(crate) fn is_sent_again(keyed: &Keyed, permit: &Dispatched) -> bool {
+    // A retry takes over a closed record only after another one of the same execution.
+    let first = permit.reservation().records.first();
+    first.is_some_and(|first| first.keeps_response) && may_resend_now(keyed, permit)
+}
+
+/// Whether the gateway itself may send the request again, while it still holds the records.
+pub(super) fn may_resend_now(keyed: &Keyed, permit: &Dispatched) -> bool {
     let request = &keyed.buffered;
     let operation = request.context.operation();
     let reservation = permit.reservation();
-    // A retry takes over a closed record only after another one of the same execution.
     keyed.plan.receipts.is_some()
-        && reservation.records.first().is_some_and(|first| first.keeps_response)
         && reservation.records.iter().all(|it| owner::has_receipt(&it.claim.owner, operation))
         && reservation.fence().is_some_and(|fence| may_resend(request, operation, fence))
 }

@@ -176,12 +176,16 @@ pub(crate) async fn reserve_all(
                 refusal.take_if(|first| matches!(first, Err(ReserveError::Withheld)));
                 refusal = refusal.or(Some(refused(verdict)));
             }
-            // This record gives at most the status. A later one may have a response that the request can get.
+            // A later record may have a response that the request can get.
             Action::Respond(
                 verdict @ (ReserveVerdict::Replay { .. } | ReserveVerdict::NotKept { .. }),
-            ) if planned.access.is_closed() || planned.access == Access::Sender => {
+            ) if planned.access.is_closed() => {
                 refusal = refusal.or(Some(refused(verdict)));
             }
+            // This record gives only the status, and a later one may give the whole response.
+            Action::Respond(
+                verdict @ (ReserveVerdict::Replay { .. } | ReserveVerdict::NotKept { .. }),
+            ) if planned.access == Access::Sender => refusal = Some(refused(verdict)),
             Action::Respond(
                 verdict @ (ReserveVerdict::Replay { .. }
                 | ReserveVerdict::NotKept { .. }
@@ -600,9 +604,9 @@ impl<'a> Attempt<'a> {
         let lease = lease(context.guard());
         self.label.retention = self.keyed.plan.primary.retention;
         // A record that was taken over keeps its serial, and new records have this attempt's. If any record has
-        // none, the list is empty. But a client's key needs none, so its record does not count then.
+        // none, the list is empty. But only a key from the content needs one, so other records do not count then.
         let new_serial = (self.takeovers.len() < records.len()).then_some(self.label.serial);
-        let counting = self.takeovers.iter().filter(|it| it.is_derived || it.serial.is_some());
+        let counting = self.takeovers.iter().filter(|it| it.is_by_content || it.serial.is_some());
         let serials = counting.map(|takeover| takeover.serial).chain(new_serial);
         let mut serials = serials.collect::<Option<Vec<_>>>().unwrap_or_default();
         serials.sort_unstable();

@@ -35,6 +35,7 @@ fn planned(identity: Identity) -> PlannedRecord {
         access: Access::Owner,
         role: Role::Own,
         is_derived: false,
+        is_by_content: false,
         is_old_scope: false,
         refuse_for: Duration::ZERO,
         had_other_key: false,
@@ -310,6 +311,18 @@ async fn a_stored_response_is_found_behind_an_unknown_end() {
         foreign_record(&gateway, NEW, Some(second)).await;
         assert_eq!(refused(&gateway, both()).await, expected);
     }
+}
+
+/// An operator has resolved only the second record of a webhook that nobody verifies.
+#[tokio::test(start_paused = true)]
+async fn a_redelivery_finds_its_status_behind_an_unknown_end() {
+    let of_sender = |identity| PlannedRecord { access: Access::Sender, ..planned(identity) };
+    let plan = Plan { before: vec![of_sender(OLD)], ..single(of_sender(NEW)) };
+    let gateway = gateway(&FaultPlan::default()).await;
+    foreign_record(&gateway, OLD, Some(unknown())).await;
+    foreign_record(&gateway, NEW, Some(completed())).await;
+
+    assert_eq!(refused(&gateway, plan).await, Outcome::Replayed);
 }
 
 /// A third fingerprint is a mismatch.

@@ -45,6 +45,8 @@ pub(crate) fn start(setup: &Setup<'_>, upstream: SocketAddr, scratch: &Path) -> 
     fs::create_dir_all(&directory)?;
     let file = directory.join("oncegate.toml");
     fs::write(&file, policy(setup, address, upstream, &directory)?)?;
+    // An earlier measurement may have used this name with another store, and the gateway would refuse the new one.
+    let _ = fs::remove_file(directory.join(".oncegate.last-store"));
     let program = if setup.is_baseline { baseline()? } else { program()? };
     let mut words = setup.under.iter().map(PathBuf::from).chain([program]);
     let mut command = Command::new(words.next().context("a program")?);

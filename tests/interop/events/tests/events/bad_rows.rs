@@ -97,7 +97,7 @@ async fn an_old_row_is_parked_only_while_others_get_through() {
     let rows = "INSERT INTO outbox_event (status, published_at) VALUES ('PUBLISHED', now() - interval '1 minute');
         INSERT INTO outbox_event (payload, attempts, created_at) VALUES ('0', 5, now() - interval '2 days')";
     world.sql(rows).await;
-    let _relay = world.relay("").await;
+    let _relay = world.relay("delete_after = \"7d\"").await;
     world.until_count("outbox_event WHERE attempts = 6 AND status = 'PENDING'", 1).await;
     let other = write(&world.outbox, "b", "1").await;
     world.until_status(&other, "PUBLISHED").await;

@@ -54,14 +54,32 @@ async fn history_is_deleted_only_if_the_settings_say_when() {
         )
         .await;
 
-    for command in ["check", "run"] {
+    for (command, code) in [("check", 2), ("run", 1)] {
         let refused = EventsProcess::run(&world.configuration(""), &[command]);
-        assert_told(&refused, 1, "the relay would delete them too");
+        assert_told(&refused, code, "the relay would delete them too");
     }
     world.until_count("outbox_event", 1).await;
 
     let _relay = world.relay(WEEK).await;
     world.until_count("outbox_event", 0).await;
+}
+
+/// The check at startup reads only the oldest published row.
+#[tokio::test]
+#[ignore = "needs PostgreSQL: make events-test"]
+async fn history_that_the_check_has_missed_is_kept() {
+    let world = World::start().await;
+    world
+        .sql(
+            "INSERT INTO outbox_event (aggregate_id, payload, status, locked_at, published_at)
+             VALUES ('a', '1', 'PUBLISHED', now() - interval '2 years', now() - interval '2 years'),
+                    ('a', '2', 'PUBLISHED', NULL, now() - interval '1 year')",
+        )
+        .await;
+
+    let _relay = world.relay("").await;
+    world.until_count("outbox_event WHERE locked_at IS NOT NULL", 0).await;
+    world.until_count("outbox_event", 1).await;
 }
 
 #[tokio::test]

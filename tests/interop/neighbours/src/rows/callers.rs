@@ -28,7 +28,7 @@ pub(super) const ROWS: [Row; 9] = [
     },
     Row {
         id: "E11",
-        situation: "another spelling of a guarded path is not guarded",
+        situation: "a write has another spelling of a guarded path",
         cases: &[Case::quick(&[&CURL], |_| Box::pin(another_spelling()))],
     },
     Row {
@@ -67,6 +67,9 @@ pub(super) const ROWS: [Row; 9] = [
 ];
 
 async fn signed_anew() -> Score {
+    // A request with a new signature gets the response only if its key is random.
+    const AWS_KEY: &str = "8e03978e-40d5-43e8-bc93-6894a57f9324";
+    const OAUTH_KEY: &str = "3b1f6c52-9a7d-4e08-b5c4-d20e71a9f863";
     let service = Upstream::start().await;
     let scope = [("scope", "{ header = \"Authorization\" }")];
     let guard = Guard::start(base_with(&service.url(), "", &scope)).await;
@@ -77,7 +80,7 @@ async fn signed_anew() -> Score {
             &["--aws-sigv4", "aws:amz:eu-west-1:execute-api", "--user", "AKIDEXAMPLE:secret"],
         )
         .header(&format!("X-Amz-Date: {time}"))
-        .header("Idempotency-Key: aws")
+        .header(&format!("Idempotency-Key: {AWS_KEY}"))
         .json("{}")
     };
     let oauth = |nonce: u32| {
@@ -86,7 +89,10 @@ async fn signed_anew() -> Score {
              oauth_signature_method=\"HMAC-SHA256\", oauth_timestamp=\"{nonce}\", \
              oauth_nonce=\"{nonce}\", oauth_signature=\"{nonce}\""
         );
-        Curl::to(&url, &[]).header(&credentials).header("Idempotency-Key: oauth").json("{}")
+        Curl::to(&url, &[])
+            .header(&credentials)
+            .header(&format!("Idempotency-Key: {OAUTH_KEY}"))
+            .json("{}")
     };
     let attempts = [
         aws("20260101T000000Z").send().await,
@@ -96,22 +102,20 @@ async fn signed_anew() -> Score {
     ];
     let told: Vec<_> =
         attempts.iter().map(|response| (response.status, response.outcome())).collect();
-    Score::of("the payment signed for AWS", 1, service.runs_of("aws"))
-        .and("the payment signed by OAuth 1", 1, service.runs_of("oauth"))
+    Score::of("the payment signed for AWS", 1, service.runs_of(AWS_KEY))
+        .and("the payment signed by OAuth 1", 1, service.runs_of(OAUTH_KEY))
         .sees(attempts.iter().all(succeeded), format!("the clients saw {told:?}"))
 }
 
-/// Both requests run, as the policy allows, and the operator is warned.
+/// The unguarded catch-all route has the same upstream, so the guarded route takes the request.
 async fn another_spelling() -> Score {
     let service = Upstream::start().await;
     let guard = Guard::start(base(&service.url())).await;
     let other = guard.post("/v1/payments/", "spelled").header("X-Api-Key: customer");
     other.send().await;
-    other.send().await;
-    let counted = guard.gateway.metrics().await.sum("oncegate_unguarded_keys_total", &[]);
-    guard.gateway.until_logged("/v1/payments/").await;
-    Score::of("the payments", 2, service.runs_of("spelled"))
-        .sees(counted == 2, format!("{counted} keys without a guard were counted"))
+    let retry = other.send().await;
+    Score::of("the payment", 1, service.runs_of("spelled"))
+        .sees(retry.outcome() == Some("replayed"), format!("the retry got {retry:?}"))
 }
 
 /// As `serve --upstream` does: everything is guarded for those who send a key.

@@ -529,6 +529,7 @@ fn candidate(
         access,
         role: rule_output.role(),
         is_derived: output.is_derived(),
+        is_by_content: output.is_by_content(settings.policy, *rule),
         is_old_scope: false,
         had_other_key: false,
         superseded: None,

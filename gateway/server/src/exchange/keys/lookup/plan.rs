@@ -118,6 +118,8 @@ pub(crate) struct PlannedRecord {
     pub(crate) role: Role,
     /// Whether a plugin made the key of this record.
     pub(crate) is_derived: bool,
+    /// Whether that key is made from the request's content, and not from an id in it.
+    pub(crate) is_by_content: bool,
     /// Whether an earlier release sent another key than [`Plan::key`] upstream for this record.
     pub(crate) had_other_key: bool,
     /// Set if the record is reserved only for earlier settings, or was found by looking first: the suffix that replaces

@@ -289,6 +289,9 @@ fn closed(
         access: Access::Closed(why),
         role: rule_output.role(),
         is_derived: rule_output.output.is_derived(),
+        is_by_content: rule_output
+            .output
+            .is_by_content(&context.generation.policy, rule_output.rule),
         had_other_key: false,
         superseded: None,
         is_by_other_caller: false,
