@@ -35,6 +35,8 @@ pub struct ChangeReview {
     pub differences: Vec<Difference>,
     /// The refusals and warnings, without the advice to run `oncegate overlap`. `with_advice` adds that.
     pub review: Review,
+    /// Those of the problems that would harm later requests, and not the records that exist.
+    flaws: HashSet<Problem>,
     /// Whether `oncegate overlap` solves one of the problems.
     needs_overlap: bool,
     /// Whether the policy may be that of a new service, which has nothing to do with the earlier ones.
@@ -128,6 +130,11 @@ impl Review {
 }
 
 impl ChangeReview {
+    /// Removes and returns the problems that only concern earlier records. A store without records has none to lose.
+    pub fn take_losses(&mut self) -> Vec<Problem> {
+        self.review.problems.extract_if(.., |problem| !self.flaws.contains(problem)).collect()
+    }
+
     /// Adds the advice to run `command` to the problems, if that would help. See
     /// [`super::overlap_command`].
     pub fn with_advice(self, command: &str) -> Review {
@@ -183,8 +190,9 @@ impl ChangeReview {
 
         let overlaps = verdict.guard.overlap.rules();
         for (position, flaw) in &verdict.flaws {
-            let text = messages::flaw(flaw, overlaps[*position].until);
-            self.review.problems.push(problem(&field, text));
+            let found = problem(&field, messages::flaw(flaw, overlaps[*position].until));
+            self.flaws.insert(found.clone());
+            self.review.problems.push(found);
             self.needs_overlap = true;
         }
 

@@ -206,7 +206,7 @@ impl History {
         }
         // An empty store has no keys to lose.
         if !found.review.problems.is_empty() && self.has_records().await == Some(false) {
-            for problem in found.review.problems.drain(..) {
+            for problem in found.take_losses() {
                 tracing::warn!(%problem, "policy: {EMPTY_STORE_WARNING}");
             }
         }
