@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 
 use oncegate_policy::matching::RequestPattern;
-use oncegate_rules::judge::{OldRule, ServedAs, Verdict};
+use oncegate_rules::judge::{OldRule, Verdict};
 
 /// The patterns with `variants` whose requests none of `old_rules` has had, so that an overlap can exclude them in
 /// every spelling. The candidates are the earlier routes that may share requests with the new route, and the old
@@ -39,7 +39,11 @@ pub(super) fn is_exact(verdict: &Verdict<'_>, old_rules: &[&OldRule<'_>]) -> boo
             !matching.has_variants
                 && old.rule.requests.path.as_ref() == Some(&matching.matcher.path)
         }
-        None => matches!(old.served_as, ServedAs::OwnRule { .. }) && !old.from.rules.has_variants,
+        // It has had the requests of its route, unless it is an overlap with another `path`.
+        None => {
+            let route = old.from.rules;
+            !route.has_variants && old.rule.requests.path == route.own.requests.path
+        }
     };
     !verdict.rules.has_variants && old_rules.iter().all(is_exact)
 }

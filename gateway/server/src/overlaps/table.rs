@@ -47,20 +47,22 @@ impl OverlapTable<'_> {
         let mut filters = verdict.samples.describe(&self.requests, &foreign, path, needs_path);
         // A rule with records of its own always gets a `match`. Otherwise it would also make records for the
         // requests that the route gets in a later change.
-        if verdict.rules.own.gives_second_record(&self.old().rule) {
-            for filter in filters.iter_mut().filter(|filter| filter.matching.is_none()) {
-                let mut matching = verdict.pattern();
-                // If no other spelling of the path counts, put the path into `match`. The field `path` then stays
-                // only if plugins need it for their parameters.
-                let old_path =
-                    filter.path.as_ref().filter(|_| spellings::is_exact(verdict, &self.old_rules));
-                if let Some(path) = old_path.and_then(|old| matching.matcher.path.intersection(old))
-                {
+        let has_own_records = verdict.rules.own.gives_second_record(&self.old().rule);
+        for filter in filters.iter_mut().filter(|filter| filter.matching.is_none()) {
+            // If no other spelling of the path counts, put the path into `match`. The field `path` then stays
+            // only if plugins need it for their parameters.
+            let old_path =
+                filter.path.as_ref().filter(|_| spellings::is_exact(verdict, &self.old_rules));
+            let mut matching = verdict.pattern();
+            match old_path.and_then(|old| matching.matcher.path.intersection(old)) {
+                Some(path) => {
                     matching.matcher.path = path;
                     filter.path.take_if(|_| !needs_path);
                 }
-                filter.matching = Some(matching);
+                None if has_own_records => {}
+                None => continue,
             }
+            filter.matching = Some(matching);
         }
         filters
     }

@@ -350,6 +350,8 @@ impl Oracle {
     /// Whether a policy finds both in an attempt. Its plain gateway then replays the attempt.
     async fn has_key_and_caller(&self, site: &Site, policy: usize, attempt: &Attempt) -> bool {
         let plain = &self.plain[policy].gateway;
+        // Its first record may have expired.
+        exchange(site, plain, &attempt.write, usize::MAX).await;
         matches!(exchange(site, plain, &attempt.write, usize::MAX).await, Outcome::Replayed(_))
     }
 
