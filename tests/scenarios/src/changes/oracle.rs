@@ -351,7 +351,7 @@ impl Oracle {
     async fn has_key_and_caller(&self, site: &Site, policy: usize, attempt: &Attempt) -> bool {
         let plain = &self.plain[policy].gateway;
         // Its first record may have expired.
-        exchange(site, plain, &attempt.write, usize::MAX).await;
+        exchange(site, plain, &attempt.write, usize::MAX - 1).await;
         matches!(exchange(site, plain, &attempt.write, usize::MAX).await, Outcome::Replayed(_))
     }
 

@@ -33,6 +33,8 @@ const LOSES_GUARD: &str = "would lose its guard";
 const ENDS_TOO_EARLY: &str = "is too early, because retries can arrive";
 /// The refusal of an overlap that keeps derived keys for longer than its rule did.
 const KEEPS_TOO_LONG: &str = "wider than the rule that served: its `retention`";
+/// The warning with which a file accepts a return to earlier settings. It cannot show the records that were made since.
+const GATEWAY_DECIDES: &str = "If a gateway has stored one, the reload or startup is refused";
 
 pub(super) struct Verdict {
     tool: String,
@@ -236,8 +238,13 @@ impl Sequence {
             |words: &str| verdicts.iter().any(|it| it.is_refusal && it.text.contains(words));
         let is_about_retention = (only_files_accept && refuses_with(ENDS_TOO_EARLY))
             || (only_files_refuse && refuses_with(KEEPS_TOO_LONG));
+        let leaves_it_to_gateway =
+            |it: &Verdict| reads_file(it) && it.text.contains(GATEWAY_DECIDES);
+        let gateways_refuse = verdicts.iter().all(|it| it.is_refusal || reads_file(it));
 
-        if only_files_accept && self.oracle.has_removed_guard {
+        if gateways_refuse && verdicts.iter().any(leaves_it_to_gateway) {
+            self.report.count("exception, a file does not show what only the new rule has found");
+        } else if only_files_accept && self.oracle.has_removed_guard {
             self.report.count("exception, a file does not show a guard that was removed earlier");
         } else if only_files_refuse && refuses_with(LOSES_GUARD) {
             self.report.count("exception, a file does not show that a guard is new");
