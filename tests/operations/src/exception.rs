@@ -53,7 +53,7 @@ exceptions! {
     OverlapAsWritten: "reference/overlaps.md", "It then applies as it is written, although its rule has never served.";
     TriedVersionKept: "reference/overlaps.md", "The overlap has the rule as it has served last";
     OtherSpelling: "reference/overlaps.md", "An old rule can also apply to its path in another letter case";
-    MachineUnderOldRule: "reference/overlaps.md", "An old rule with an authenticator also applies to machine tokens";
+    MachineUnderOldRule: "reference/overlaps.md", "If its table leaves out `scope_fallback`, an old rule with an authenticator also applies to machine tokens";
     TenantAdded: "reference/scopes.md", "Until it expires, it matches requests for every tenant of its user.";
     OptionalScopeAdded: "reference/scopes.md", "Until it expires, it matches requests for every account of its caller.";
     GuestsShareReceipt: "reference/scopes.md", "A receipt belongs to the machine, so use random keys.";
@@ -63,6 +63,7 @@ exceptions! {
     RefusedByOldAuthenticator: "reference/overlaps.md", "if neither rule lists its header in `scope_fallback`";
     Revoked: "reference/scopes.md", "A retry with the revoked credential finds that record, and gets the authenticator's refusal.";
     CredentialBecameScope: "reference/scopes.md", "a retry that finds only the credential's record gets 422";
+    HeldForAccount: "reference/scopes.md", "If the caller is a credential that the route's authenticator does not know, a gateway with the old policy refuses the retry";
     HeldForTenant: "reference/overlaps.md", "A request in which an old rule finds such a record can get 422";
     RecordOfUser: "reference/overlaps.md", "A caller of the route's `scope_fallback` who finds such a record gets 401";
     WrongSignature: "reference/overlaps.md", "with a wrong signature, the request is refused";

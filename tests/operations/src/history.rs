@@ -66,6 +66,8 @@ pub struct OldRule {
     pub until: Seconds,
     /// `None` if the table leaves it out.
     pub retention: Option<Seconds>,
+    /// Whether the table has `scope_fallback`, which may be empty.
+    pub names_fallback: bool,
 }
 
 /// What the gateway did with a request.
@@ -118,18 +120,18 @@ impl History {
 
     /// A request is looked up by the rule of its route, and by those of the running overlaps.
     pub(crate) fn lookups<'a>(&'a self, attempt: &'a Attempt) -> Vec<Lookup<'a>> {
-        let own = self.guard_of(attempt).map(|guard| (&guard.rule, None));
-        let running = attempt.overlaps.iter().filter(|old| attempt.at < old.until);
-        let rules = own.into_iter().chain(running.map(|old| (&old.rule, Some(old.until))));
-        let lookup = |(rule, until): (&'a Rule, Option<Seconds>)| {
-            let of_machine = || until.and(rule.identity_of_machine(&attempt.request));
-            Some(Lookup {
-                rule,
-                identity: rule.identity(&attempt.request).or_else(of_machine)?,
-                until,
-            })
+        let request = &attempt.request;
+        let own = self.guard_of(attempt).and_then(|guard| {
+            Some(Lookup { rule: &guard.rule, identity: guard.rule.identity(request)?, until: None })
+        });
+        let by_old_rule = |old: &'a OldRule| {
+            let of_machine =
+                || old.rule.identity_of_machine(request).filter(|_| !old.names_fallback);
+            let identity = old.rule.identity(request).or_else(of_machine)?;
+            Some(Lookup { rule: &old.rule, identity, until: Some(old.until) })
         };
-        rules.filter_map(lookup).collect()
+        let running = attempt.overlaps.iter().filter(|old| attempt.at < old.until);
+        own.into_iter().chain(running.filter_map(by_old_rule)).collect()
     }
 
     /// The second lookups of a partner or a member, whose caller is the credential itself.

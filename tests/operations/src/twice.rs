@@ -7,7 +7,7 @@ use crate::history::{
 };
 use crate::policy::Guard;
 use crate::request::{Endpoint, Signature};
-use crate::rule::Rule;
+use crate::rule::{Identity, KeySource, Rule};
 use crate::{Fault, Seconds, Verdict, unverified};
 
 /// Whether the latest attempt is a retry whose rule has changed since its execution, and to which no exception applies.
@@ -98,6 +98,18 @@ fn refusal_of_fallback(history: &History, guard: &Guard, attempt: &Attempt) -> O
     if history.earlier().iter().any(has_held_credential) {
         return Some(Exception::Revoked);
     }
+    let has_held_for_account = |other: &Attempt| {
+        let of_account = history.lookups(other).into_iter().filter(|it| it.identity.shop.is_some());
+        let mut held = of_account.map(|it| Identity { shop: None, ..it.identity });
+        held.any(|held| own.iter().any(|own| own.identity == held))
+    };
+    let lacks_setting = !guard.rule.keys.contains(&KeySource::KeyHeaderForShop);
+    if lacks_setting
+        && guard.rule.scope.has_authenticator()
+        && history.earlier().iter().any(has_held_for_account)
+    {
+        return Some(Exception::HeldForAccount);
+    }
     history.earlier().iter().any(has_left_record).then_some(Exception::RecordOfUser)
 }
 
@@ -184,7 +196,15 @@ fn excuse_of_removal(
     if forwarding().any(|later| is_behind(history, first, later)) {
         return Some(Exception::GatewayBehind);
     }
-    if forwarding().any(|later| undoes_new_guard(history, later, endpoint)) {
+    // A guard with `variants` is undone as a whole, even if the other spellings got it later than its path.
+    let path = Endpoint { path: "/pay", ..endpoint };
+    let is_of_path = endpoint.is_variant()
+        && own.policy.guard_for(path).is_some_and(|other| std::ptr::eq(other, guard));
+    let undoes = |later| {
+        undoes_new_guard(history, later, endpoint)
+            || (is_of_path && undoes_new_guard(history, later, path))
+    };
+    if forwarding().any(undoes) {
         return Some(Exception::NewGuardUndone);
     }
     forwarding().any(|later| began_on_empty_store(history, later)).then_some(Exception::EmptyStore)

@@ -523,8 +523,31 @@ fn a_machine_keeps_its_record_after_a_return_to_a_policy_that_refuses_its_token(
         world.serve(guard(&[KeySource::KeyHeader], Scope::Partners, &[])).await;
         world.expect_execution(GUEST).await;
 
+        // The first policy no longer counts as serving.
+        world.pass(2 * MINUTE).await;
         world.serve(first).await;
         world.expect_replay(GUEST).await;
+    });
+}
+
+#[test]
+fn an_old_rule_that_has_refused_a_machine_does_not_join_its_guests() {
+    case(async |world| {
+        let with_cart = [Credential::Authorization, Credential::Cart];
+        world.serve(guard(&[KeySource::KeyHeader], users(0), &[])).await;
+        world.store_other_request().await;
+        world.serve(guard(&[KeySource::OrderHeader], users(0), &with_cart)).await;
+
+        // Only the old rule would find a key in these requests.
+        let guest = Request { order_key: None, ..GUEST };
+        for (operation, cart) in [(10, "ana"), (11, "ben")] {
+            let request = Request { cart: Some(cart), ..guest };
+            let result =
+                world.send_to(0, operation, request, cart.to_owned(), Visit::default()).await;
+            world.expect_no_fault(result);
+            let outcome = world.history.attempts.last().expect("an attempt").outcome;
+            assert!(matches!(outcome, Outcome::Ran { .. }), "{}", world.log);
+        }
     });
 }
 

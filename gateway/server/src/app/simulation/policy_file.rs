@@ -235,7 +235,8 @@ pub(super) fn old_rule(old: &OldKeys) -> OldRule {
     let fallback = old.fallback().iter().map(credential).collect();
     let rule = Rule { operation: old.operation.to_string(), keys, scope, fallback, fingerprint };
     let retention = old.retention.map(|retention| retention.as_secs());
-    OldRule { rule, until: since_1970(old.until).as_secs(), retention }
+    let names_fallback = old.scope_fallback.is_some();
+    OldRule { rule, until: since_1970(old.until).as_secs(), retention, names_fallback }
 }
 
 pub(super) fn issuer_name(issuer: Issuer) -> &'static str {

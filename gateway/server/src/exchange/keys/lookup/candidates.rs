@@ -489,7 +489,7 @@ impl Candidates {
     }
 }
 
-/// An old rule also gives a record to a machine token that its own policy refuses, for lack of `scope_fallback`. A
+/// An overlap that leaves out `scope_fallback` gives a record to a machine token, which its own policy may refuse. A
 /// return to that policy would not find the record.
 fn was_refused_as_machine(rule: KeyRule<'_>, output: &PluginOutput) -> bool {
     let principal = output.view.principal.as_deref();

@@ -22,6 +22,7 @@ use oncegate_policy::definitions::AuthMethod;
 use oncegate_policy::routes::{KeyRule, OldKeys, ScopeSource};
 
 use super::rule_output::{RuleOutput, Source};
+use crate::auth::MACHINE_PREFIX;
 use crate::auth::identification::{has_unlisted, is_sent};
 use crate::exchange::keys::identity::{CallerDetails, CredentialRole, PluginOutput};
 use crate::exchange::request::context::Context;
@@ -78,15 +79,23 @@ pub(super) fn without_user(output: &PluginOutput) -> PluginOutput {
 }
 
 /// Whether the earlier policy would have refused this request, so that it has no record under `old`. That is so if
-/// the old authenticator finds no user in a credential that the old fallback does not list.
+/// the old authenticator finds no user in a credential that the old fallback does not list. It is also so for a
+/// machine's token without a subject, if the overlap says that there was no fallback. An overlap that says nothing may
+/// stand for a rule that had one.
 pub(super) fn was_refused_under(
     old: &OldKeys,
     context: &Context,
     caller: &CallerDetails,
     headers: &HeaderMap,
 ) -> bool {
-    let method = method_of(context, &old.scope).filter(|_| caller.under(&old.scope).is_none());
-    method.is_some_and(|method| has_unlisted(method, headers, old.fallback()))
+    match caller.under(&old.scope) {
+        Some(found) => {
+            found.principal.starts_with(MACHINE_PREFIX)
+                && old.scope_fallback.as_ref().is_some_and(Vec::is_empty)
+        }
+        None => method_of(context, &old.scope)
+            .is_some_and(|method| has_unlisted(method, headers, old.fallback())),
+    }
 }
 
 /// During an overlap (while earlier key settings are still in use), one rule may verify a user while another one
