@@ -5,9 +5,6 @@
 const SEQUENCE =
   /(?:\xf0[\x90-\xbf]|[\xf1-\xf3][\x80-\xbf]|\xf4[\x80-\x8f])[\x80-\xbf]{0,2}|(?:[\xc2-\xdf]|\xe0[\xa0-\xbf]|[\xe1-\xec\xee\xef][\x80-\xbf]|\xed[\x80-\x9f])[\x80-\xbf]?|[\x80-\xff]/g;
 
-/** The plugin's engine has this function, but Node 20, which runs the unit tests, does not. */
-const fromBase64 = Reflect.get(Uint8Array, "fromBase64");
-
 /** Decodes a string that has one character for each byte. `null` if it is not UTF-8. */
 function fromUtf8(binary) {
   try {
@@ -47,11 +44,8 @@ export class Encoder {
 
   encode(text = "") {
     const binary = unescape(encodeURIComponent(text.toWellFormed()));
-    // In the engine, this detour is about a hundred times as fast as the loop.
-    if (fromBase64) return fromBase64(btoa(binary));
-    const bytes = new Uint8Array(binary.length);
-    for (let at = 0; at < bytes.length; at++) bytes[at] = binary.charCodeAt(at);
-    return bytes;
+    // In the engine, this detour is about a hundred times as fast as a loop over the characters.
+    return Uint8Array.fromBase64(btoa(binary));
   }
 }
 

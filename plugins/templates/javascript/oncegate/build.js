@@ -26,7 +26,7 @@ async function bundle(globals) {
     stdin: { contents, resolveDir: "." },
     bundle: true,
     format: "esm",
-    target: "es2023",
+    target: "es2025",
     // Of a package's variants, take one that needs neither Node nor a page.
     conditions: ["worker", "module"],
     define: { global: "globalThis", self: "globalThis" },
@@ -63,6 +63,7 @@ try {
   const globals = ["../text.js", "runtime.js"].map((file) => fileURLToPath(new URL(file, import.meta.url)));
   let bundled = await bundle(globals);
   // The package for URLs is large, so only a plugin that mentions them gets it.
+  // It stays at version 15, because later ones need a `TextDecoder` for encodings other than UTF-8.
   const withoutComments = await transform(bundled.code, { minifyWhitespace: true, legalComments: "none" });
   if (/\bURL(SearchParams)?\b/.test(withoutComments.code)) {
     const names = "{ URL, URLSearchParams }";

@@ -122,7 +122,7 @@ export function takeRefusal() {
 export function parseExactly(text) {
   // A double holds any 15 digits, and parsing without a reviver is much faster.
   if (text === "{}" || !/[\d.]{16}|\de/i.test(text)) return JSON.parse(text);
-  return JSON.parse(text, (_name, value, { source }) => {
+  return JSON.parse(text, (_name, value, { source = "" }) => {
     if (typeof value !== "number") return value;
     const isExact = String(value) === source || /^-?[\d.]{1,15}$/.test(source);
     if (isExact && Math.abs(value) <= Number.MAX_SAFE_INTEGER) return value;

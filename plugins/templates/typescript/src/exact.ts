@@ -7,6 +7,6 @@
  */
 export function parse(text: string): any {
   return JSON.parse(text, (_name, value, { source }) =>
-    typeof value === "number" ? JSON.rawJSON(source) : value,
+    typeof value === "number" ? JSON.rawJSON(source!) : value,
   );
 }

@@ -94,14 +94,5 @@ declare module "oncegate:plugin/types@1.0.0" {
   }
 }
 
-/** Features of the engine that TypeScript's own library does not declare yet. */
-interface JSON {
-  parse(
-    text: string,
-    reviver: (name: string, value: unknown, context: { source: string }) => unknown,
-  ): any;
-  rawJSON(text: string): { rawJSON: string };
-}
-
 /** A package without types can be imported. The bundler reports one that is not installed. */
 declare module "*";
