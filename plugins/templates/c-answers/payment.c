@@ -1,6 +1,5 @@
 #include "payment.h"
 
-#include <stdbool.h>
 #include <string.h>
 
 payment_state payment_of(const char *json) {
@@ -19,7 +18,8 @@ static bool is_plain(char c) {
 }
 
 void payment_path(const char *key, size_t len, char *path) {
-    static const char START[] = "/v1/payments?key=", DIGITS[] = "0123456789ABCDEF";
+    static constexpr char START[] = "/v1/payments?key=";
+    static constexpr char DIGITS[] = "0123456789ABCDEF";
     memcpy(path, START, sizeof START - 1);
     path += sizeof START - 1;
     for (size_t i = 0; i < len; i++) {

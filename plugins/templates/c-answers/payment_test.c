@@ -11,7 +11,7 @@ static void check(const char *what, payment_state state, payment_state expected)
     failures++;
 }
 
-int main(void) {
+int main() {
     check("booked", payment_of("\"booked\""), PAYMENT_BOOKED);
     check("pending", payment_of("\"pending\""), PAYMENT_PENDING);
     check("busy", payment_of("\"busy\""), PAYMENT_REFUSED);

@@ -10,7 +10,7 @@
 #include <string.h>
 
 // A response that is not final is kept only as long as a client waits for it.
-static const uint64_t PENDING_MS = 60000;
+constexpr uint64_t PENDING_MS = 60'000;
 
 bool exports_answers_configure(answers_string_t *config, answers_manifest_t *manifest,
                                answers_list_problem_t *problems) {
@@ -21,7 +21,7 @@ bool exports_answers_configure(answers_string_t *config, answers_manifest_t *man
         answers_string_dup(&problems->ptr->message, "unknown setting; there are none");
         return false;
     }
-    *manifest = (answers_manifest_t){0};
+    *manifest = (answers_manifest_t){};
     answers_string_dup(&manifest->name, "order-key");
     answers_string_dup(&manifest->version, "1.0.0");
     return true;
@@ -37,7 +37,7 @@ bool exports_answers_derive(answers_decision_t *decision, answers_string_t *erro
 static const char *json(const char *place) {
     answers_string_t pointer;
     answers_string_set(&pointer, place);
-    answers_option_string_t found = {0};
+    answers_option_string_t found = {};
     oncegate_plugin_answer_body_error_t why;
     if (!oncegate_plugin_answer_json(&pointer, &found, &why) || !found.is_some) return "";
     char *text = malloc(found.val.len + 1);

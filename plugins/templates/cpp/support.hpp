@@ -31,6 +31,6 @@ template <class List, class Item> List list(std::initializer_list<Item> items) {
     return {copy, items.size()};
 }
 
-template <class Bytes> std::string_view view(const Bytes &bytes) {
+std::string_view view(const auto &bytes) {
     return {reinterpret_cast<const char *>(bytes.ptr), bytes.len};
 }

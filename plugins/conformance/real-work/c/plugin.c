@@ -28,7 +28,7 @@ bool exports_plugin_derive(plugin_decision_t *decision, plugin_string_t *error) 
     }
     if (rows == 0) return true;
     setlocale(LC_CTYPE, "C.UTF-8");
-    snprintf(key, sizeof key, "%lld-%lld-%zu", rows, sum, mbstowcs(NULL, name, 0));
+    snprintf(key, sizeof key, "%lld-%lld-%zu", rows, sum, mbstowcs(nullptr, name, 0));
     decision->tag = ONCEGATE_PLUGIN_TYPES_DECISION_TRACK;
     decision->val.track = (oncegate_plugin_types_tracking_t){.key.tag = ONCEGATE_PLUGIN_TYPES_KEY_SOURCE_CLIENT};
     plugin_string_dup(&decision->val.track.key.val.client, key);
