@@ -4,20 +4,16 @@ import sys
 import warnings
 from collections.abc import Callable
 from importlib.machinery import PathFinder
-from typing import ParamSpec, TypeVar
 
 import preload  # noqa: F401
 from componentize_py_types import Err
 from wit_world.imports import log
 
-P = ParamSpec("P")
-R = TypeVar("R")
-
 # The runtime calls each method on an object of its own. These objects share their attributes here.
 _attributes: dict[str, object] = {}
 
 
-def explained(function: Callable[P, R]) -> Callable[P, R]:
+def explained[**P, R](function: Callable[P, R]) -> Callable[P, R]:
     """Logs an uncaught exception. A trap has no message, so the gateway shows the last logged error."""
 
     def call(*args: P.args, **kwargs: P.kwargs) -> R:

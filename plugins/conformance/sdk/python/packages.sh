@@ -1,1 +1,1 @@
-echo python-stdnum==2.1 >>requirements.txt
+echo python-stdnum==2.2 >>requirements.txt

@@ -4,7 +4,7 @@ import inspect
 import json
 import sys
 from collections.abc import Callable, Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 import preload  # noqa: F401
 from componentize_py_types import Err
@@ -16,10 +16,8 @@ from ._request import Refused, Request
 
 __all__ = ["Bypass", "Decision", "Key", "Reject", "Request", "plugin"]
 
-F = TypeVar("F", bound=Callable[..., Decision | None])
 
-
-def plugin(
+def plugin[F: Callable[..., Decision | None]](
     *,
     config: Callable[..., object] = dict,
     asks_for: str | None = None,
