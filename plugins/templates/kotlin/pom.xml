@@ -29,8 +29,23 @@
   <build>
     <plugins>
       <plugin>
+        <artifactId>maven-enforcer-plugin</artifactId>
+        <version>3.8.0</version>
+        <executions>
+          <execution>
+            <goals><goal>enforce</goal></goals>
+            <configuration>
+              <rules>
+                <requireJavaVersion><version>25</version></requireJavaVersion>
+                <requireMavenVersion><version>3.10</version></requireMavenVersion>
+              </rules>
+            </configuration>
+          </execution>
+        </executions>
+      </plugin>
+      <plugin>
         <artifactId>maven-dependency-plugin</artifactId>
-        <version>3.8.1</version>
+        <version>3.11.0</version>
         <executions>
           <execution>
             <id>libraries</id>
@@ -55,7 +70,7 @@
       <plugin>
         <groupId>org.codehaus.mojo</groupId>
         <artifactId>exec-maven-plugin</artifactId>
-        <version>3.5.0</version>
+        <version>3.8.1</version>
         <configuration>
           <executable>${java.home}/bin/java</executable>
         </configuration>
@@ -66,7 +81,7 @@
             <goals><goal>exec</goal></goals>
             <configuration>
               <commandlineArgs>
-                -XX:TieredStopAtLevel=1 -cp "${compiler}" ${kotlin.compiler}
+                -XX:TieredStopAtLevel=1 --enable-native-access=ALL-UNNAMED -cp "${compiler}" ${kotlin.compiler}
                 -Xwasm-target=wasm-wasi -libraries "${libraries}"
                 -ir-output-dir target/klib -ir-output-name plugin src
               </commandlineArgs>
@@ -78,7 +93,7 @@
             <goals><goal>exec</goal></goals>
             <configuration>
               <commandlineArgs>
-                -XX:TieredStopAtLevel=1 -cp "${compiler}" ${kotlin.compiler}
+                -XX:TieredStopAtLevel=1 --enable-native-access=ALL-UNNAMED -cp "${compiler}" ${kotlin.compiler}
                 -Xwasm-target=wasm-wasi -libraries "${libraries}"
                 -Xir-produce-js "-Xinclude=${project.basedir}/target/klib/plugin.klib" -Xir-dce
                 -Xwasm-use-new-exception-proposal -Xwasm-enable-array-range-checks
