@@ -1,5 +1,5 @@
 module order-key
 
-go 1.25
+go 1.27
 
 require go.bytecodealliance.org/pkg v0.2.3

@@ -1,2 +1,2 @@
-go get golang.org/x/text@v0.40.0
+go get golang.org/x/text@v0.45.0
 go mod tidy
