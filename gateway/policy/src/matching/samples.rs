@@ -111,26 +111,41 @@ impl Samples {
                 }));
             }
         }
-        regions.sort_by_key(|region| region.is_variant);
+
+        // The written spellings come first, with their intersections. One pattern may spell a path that is a variant
+        // for another, and its requests must not count as variants then.
+        let (variants, written) = regions.into_iter().partition(|region| region.is_variant);
         let mut samples = Self::default();
-        regions.iter().for_each(|region| samples.add(region.clone(), &is_taken));
+        samples.add_with_intersections(written, &route.matcher, &is_taken);
+        samples.add_with_intersections(variants, &route.matcher, &is_taken);
+        samples
+    }
+
+    /// Adds `regions`, and their intersections with each other and with the regions so far.
+    fn add_with_intersections(
+        &mut self,
+        regions: Vec<Region>,
+        route: &RouteMatch,
+        is_taken: &impl Fn(&Sample) -> bool,
+    ) {
+        let mut next = self.regions.len();
+        regions.iter().for_each(|region| self.add(region.clone(), is_taken));
         // An overlap with only a `path` also applies to the route's other hosts and methods.
         for Region { matcher: RouteMatch { path, .. }, is_variant } in regions {
-            let matcher = RouteMatch { path, ..route.matcher.clone() };
-            samples.add(Region { matcher, is_variant }, &is_taken);
+            let matcher = RouteMatch { path, ..route.clone() };
+            self.add(Region { matcher, is_variant }, is_taken);
         }
-        // Add the intersections of the regions so far, and of those with further ones, until no new region appears.
-        let first_regions = samples.regions.len();
-        let mut next = 0;
-        while next < samples.regions.len() && samples.regions.len() < REGIONS_MAX {
+
+        // An intersection is a region too, so go on until no new one appears.
+        let first_regions = self.regions.len();
+        while next < self.regions.len() && self.regions.len() < REGIONS_MAX {
             for other in 0..first_regions.min(next) {
-                if let Some(both) = samples.regions[next].intersection(&samples.regions[other]) {
-                    samples.add(both, &is_taken);
+                if let Some(both) = self.regions[next].intersection(&self.regions[other]) {
+                    self.add(both, is_taken);
                 }
             }
             next += 1;
         }
-        samples
     }
 
     /// A sample is identified by its position in this list.
@@ -442,6 +457,22 @@ mod tests {
         let passes = |path| filters.iter().any(|filter| filter.contains("", "POST", path));
         assert!(["/PAY", "/Pay", "/pay/", "/Pay/"].into_iter().all(passes), "{filters:?}");
         assert!(!passes("/pay"), "{filters:?}");
+    }
+
+    #[test]
+    fn a_path_that_one_pattern_spells_is_excluded_although_it_is_a_variant_for_another() {
+        let others = [
+            matcher("ANY h/refunds").into(),
+            matcher("POST /{*r}").into(),
+            RequestPattern { matcher: matcher("POST h/refunds/"), has_variants: true },
+        ];
+        let samples = Samples::of(&matcher("ANY h/{x}").into(), &others, |_| true);
+
+        let has_moved = |sample: &Sample| sample.method == "POST" && sample.path != "/refunds";
+        let wanted = (0..samples.list.len()).filter(|at| has_moved(&samples.list[*at]));
+        let filters = samples.describe(&wanted.collect(), &[], None, false);
+        let passes = |path| filters.iter().any(|filter| filter.contains("h", "POST", path));
+        assert!(passes("/pay") && !passes("/refunds"), "{filters:?}");
     }
 
     const ROUTE: &str = "(ANY|POST|POST,PUT) (h|)(/[ab]|/\\{x\\})?(/[ab]|/\\{y\\}|/\\{\\*r\\})";
