@@ -8,7 +8,7 @@
 #
 # On Alpine the compiler's own target is musl, which links statically and, unlike a static glibc,
 # resolves names without further files.
-FROM rust:1.95-alpine3.22 AS build
+FROM rust:1.100-alpine AS build
 WORKDIR /src
 COPY . .
 # The cache mounts keep crates and compiled dependencies between builds; the binary has to leave.

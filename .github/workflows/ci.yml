@@ -20,7 +20,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # --init reaps the processes that tests kill. The rest lets the full-disk tests mount a tmpfs.
       options: --init --cap-add SYS_ADMIN --security-opt apparmor=unconfined
     steps:

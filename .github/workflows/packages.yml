@@ -21,7 +21,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # buildah needs to create namespaces and mounts.
       options: --init --privileged
     steps:
@@ -47,7 +47,7 @@ jobs:
     needs: [ci, packages]
     runs-on: ubuntu-24.04
     timeout-minutes: 30
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     permissions:
       contents: write
       packages: write

@@ -2,7 +2,7 @@
 #
 #   docker build --pull -f deploy/events/Dockerfile -t oncegate-events .
 #   docker run --read-only -v "$PWD/events.toml:/etc/oncegate-events/events.toml:ro" oncegate-events
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 # The newest of these is always the right one.
 # hadolint ignore=DL3008
 RUN apt-get update \

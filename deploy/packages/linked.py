@@ -76,7 +76,7 @@ VENDORED = {
             "mimalloc",
             "MIT",
             "https://github.com/microsoft/mimalloc",
-            "c_src/mimalloc/v3/include/mimalloc.h",
+            "mimalloc/include/mimalloc.h",
             r"MI_MALLOC_VERSION (\d+)(\d\d)(\d\d)\b",
         )
     ],

@@ -14,7 +14,7 @@ PAGE = re.compile(r"(docs/.*|[^/]*)\.md")
 # The Makefile uses these to find programs and directories. Its other variables select a part of a suite.
 MAKE_SETTINGS = {"CARGO", "CARGO_TARGET_DIR", "ONCEGATE_BIN", "PATH"}
 # These select a part too, or pass on the arguments of `make full`.
-OTHER_SELECTORS = {"MAKEFLAGS", "MAKELEVEL", "MFLAGS", "NEXTEST_PROFILE", "RELEASE_DEPENDENCIES"}
+OTHER_SELECTORS = {"MAKEFLAGS", "MAKELEVEL", "MFLAGS", "NEXTEST_PROFILE"}
 
 
 def environment(repository: Path) -> dict[str, str]:

@@ -434,9 +434,8 @@ impl<'a> Trial<'a> {
     /// Counts one request against `--max-requests`.
     fn spend_one(&self) -> Result<(), Stop> {
         let left = &self.setting.requests_left;
-        let spent = left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |remaining| {
-            remaining.checked_sub(1)
-        });
+        let spent = left
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, |remaining| remaining.checked_sub(1));
         spent.map(drop).map_err(|_| untried("more requests: raise --max-requests"))
     }
 

@@ -117,7 +117,8 @@ pub(crate) fn start_log(arguments: &Arguments) -> std::io::Result<()> {
     } else if matches!(arguments.command, Command::Demo(_)) {
         demo::LOG_FILTER
     } else {
-        "info,fjall=warn,lsm_tree=warn,notify=warn"
+        // On a machine with many cores, `lsm_tree::tree` advises a larger cache, which no setting can give.
+        "info,fjall=warn,lsm_tree=warn,lsm_tree::tree=error,notify=warn"
     };
     if matches!(arguments.command, Command::Serve(_)) {
         process_log::start()?;

@@ -61,12 +61,11 @@ impl Builder<'_> {
     #[expect(clippy::wildcard_enum_match_arm, reason = "the other events are not nodes")]
     fn event(&mut self, event: Event<'_>, start: usize, end: usize) -> Result<(), SyntaxError> {
         match event {
-            Event::Scalar(value, style, anchor, tag) => {
+            Event::Scalar { value, style, anchor_id, tag, .. } => {
                 let is_text = tag.is_some_and(|tag| tag.is_yaml_core_schema_tag("str"));
-                let is_plain = style == ScalarStyle::Plain;
+                let is_plain = matches!(style, ScalarStyle::Plain { .. });
                 // A value that is left out has no text of its own.
-                let is_absent = is_plain
-                    && (value.is_empty() || value == "~" && self.text.get(start..end) != Some("~"));
+                let is_absent = matches!(style, ScalarStyle::Plain { implicit: true, .. });
                 let node = Node::new(start, if is_absent { start } else { end });
                 let size = weight(&value);
                 let content = match (is_plain && !is_text, is_absent) {
@@ -75,16 +74,17 @@ impl Builder<'_> {
                     (false, _) => Content::Text(value.into_owned()),
                 };
                 let node = Rc::new(Node { content: content.into(), ..node });
-                self.add(Measured { node, size, height: 0 }, anchor)
+                self.add(Measured { node, size, height: 0 }, anchor_id)
             }
-            Event::Alias(anchor) => self.alias(anchor, start, end),
-            Event::SequenceStart(style, anchor, _) | Event::MappingStart(style, anchor, _) => {
+            Event::Alias { anchor_id, .. } => self.alias(anchor_id, start, end),
+            Event::SequenceStart { style, anchor_id, .. }
+            | Event::MappingStart { style, anchor_id, .. } => {
                 let is_flow = style == StructureStyle::Flow;
-                self.open.push(Open { start, is_flow, anchor, children: Vec::new() });
+                self.open.push(Open { start, is_flow, anchor: anchor_id, children: Vec::new() });
                 Ok(())
             }
-            Event::SequenceEnd => self.close(false, start),
-            Event::MappingEnd => self.close(true, start),
+            Event::SequenceEnd { .. } => self.close(false, start),
+            Event::MappingEnd { .. } => self.close(true, start),
             _ => Ok(()),
         }
     }

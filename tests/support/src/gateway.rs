@@ -546,14 +546,11 @@ pub fn binary() -> PathBuf {
     path
 }
 
-/// `target/<profile>`: a test runs from `deps/` below it, a program from there itself.
+/// `target/<profile>`, which has cargo's lock file. A program runs from there, and a test from a directory below it.
 pub fn beside_us() -> PathBuf {
-    let mut directory = env::current_exe().expect("a process knows its program");
-    directory.pop();
-    if directory.ends_with("deps") {
-        directory.pop();
-    }
-    directory
+    let program = env::current_exe().expect("a process knows its program");
+    let profile = program.ancestors().find(|directory| directory.join(".cargo-lock").exists());
+    profile.expect("the program is in cargo's target directory").to_owned()
 }
 
 fn address_after(output: &str, label: &str) -> Option<SocketAddr> {

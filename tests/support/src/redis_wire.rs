@@ -114,7 +114,7 @@ fn filter(tap: Arc<Tap>) -> Filter {
 
 /// Whether this call takes the counter from one to zero.
 fn count_down(calls: &AtomicUsize) -> bool {
-    calls.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |calls| calls.checked_sub(1)) == Ok(1)
+    calls.try_update(Ordering::SeqCst, Ordering::SeqCst, |calls| calls.checked_sub(1)) == Ok(1)
 }
 
 /// The name and length of the first command, if it is complete. A command is an array of bulk strings:

@@ -36,7 +36,7 @@ const POLICY: &str = include_str!("../../../../policies/demo.toml");
 const POLICY_ENDPOINT: &str = "http://127.0.0.1:9001";
 
 /// Hides what every startup says about its resources and its store, so that the commands to try come first.
-pub(super) const LOG_FILTER: &str = "info,fjall=warn,lsm_tree=warn,oncegate_server::base::cores=warn,\
+pub(super) const LOG_FILTER: &str = "info,fjall=warn,lsm_tree=error,oncegate_server::base::cores=warn,\
                                      oncegate_server::app::store=error,oncegate_server::fleet::history=warn";
 
 /// When the printed command cuts the stream: about halfway.

@@ -52,11 +52,11 @@ fn component(mut module: Vec<u8>, world: &str) -> anyhow::Result<Vec<u8>> {
     let (without_metadata, _) = metadata::decode(&module)?;
     if without_metadata.is_none() {
         let (resolve, world) = interface::world(world)?;
-        embed_component_metadata(&mut module, &resolve, world, StringEncoding::UTF8)?;
+        embed_component_metadata(&mut module, &resolve, world, StringEncoding::UTF8, false)?;
     }
     let mut adapter = NULL_WASI.to_vec();
     let (resolve, world) = interface::adapter_world()?;
-    embed_component_metadata(&mut adapter, &resolve, world, StringEncoding::UTF8)?;
+    embed_component_metadata(&mut adapter, &resolve, world, StringEncoding::UTF8, false)?;
     ComponentEncoder::default()
         .module(&module)?
         .adapter("wasi_snapshot_preview1", &adapter)?

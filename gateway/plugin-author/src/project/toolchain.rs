@@ -1,6 +1,6 @@
 //! Checks that the programs which a project's build commands call are installed.
 //!
-//! The minimum version comes from the project's README ("You need Node 20 or later"), because it
+//! The minimum version comes from the project's README ("You need Node 26 or later"), because it
 //! depends on the template that the project was made from, and not on this binary.
 
 use std::path::Path;

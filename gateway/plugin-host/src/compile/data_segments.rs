@@ -9,7 +9,7 @@
 use wasm_encoder::{Component, DataSection, Module, RawSection};
 use wasmparser::{DataKind, Payload};
 
-use crate::compile::layout::sections;
+use crate::compile::layout::{positions, sections};
 
 /// Rewrites the modules of a component, but not those of its nested components.
 pub(crate) fn remove_unused(component: &[u8]) -> wasmparser::Result<Vec<u8>> {
@@ -36,7 +36,7 @@ fn rewrite_module(module: &[u8]) -> wasmparser::Result<Vec<u8>> {
                 for segment in segments {
                     let segment = segment?;
                     if matches!(segment.kind, DataKind::Active { .. }) {
-                        active.raw(&module[segment.range]);
+                        active.raw(&module[positions(segment.range)]);
                     }
                 }
                 result.section(&active)

@@ -5,6 +5,8 @@
 
 #![allow(clippy::wildcard_enum_match_arm, reason = "most sections do not matter here")]
 
+use std::ops::Range;
+
 use wasm_encoder::RawSection;
 use wasmparser::{
     Chunk, ComponentAlias, ComponentExternalKind, ComponentInstance, Parser, Payload,
@@ -72,6 +74,7 @@ pub(crate) fn sections(component: &[u8]) -> wasmparser::Result<Vec<(RawSection<'
             break;
         }
         let Some((id, range)) = payload.as_section() else { continue };
+        let range = positions(range);
         if let Payload::ModuleSection { .. } | Payload::ComponentSection { .. } = payload {
             rest = rest.get(range.len()..).unwrap_or_default();
         }
@@ -79,6 +82,12 @@ pub(crate) fn sections(component: &[u8]) -> wasmparser::Result<Vec<(RawSection<'
         sections.push((RawSection { id, data }, payload));
     }
     Ok(sections)
+}
+
+/// The parser counts in `u64`. Its offsets always fit, because it reads from a slice.
+pub(crate) fn positions(offsets: Range<u64>) -> Range<usize> {
+    let position = |offset| usize::try_from(offset).unwrap_or(usize::MAX);
+    position(offsets.start)..position(offsets.end)
 }
 
 /// Whether it has a module at any depth.

@@ -84,7 +84,7 @@ impl World {
 
     /// `None` if the encoder rejects the module.
     fn component(&self, mut module: Vec<u8>) -> Option<Vec<u8>> {
-        embed_component_metadata(&mut module, &self.0, self.1, StringEncoding::UTF8).ok()?;
+        embed_component_metadata(&mut module, &self.0, self.1, StringEncoding::UTF8, false).ok()?;
         ComponentEncoder::default().validate(false).module(&module).ok()?.encode().ok()
     }
 }

@@ -26,9 +26,9 @@ pub(crate) fn component(text: &str) -> Vec<u8> {
     let (package, _) =
         resolve.push_path(in_repository("tests/plugins/hostile/modules/wasi.wit")).expect("WASI");
     let world = resolve.select_world(&[package], Some("guest")).expect("its world");
-    embed_component_metadata(&mut bytes, &resolve, world, StringEncoding::UTF8).expect("embedded");
-    let encoded =
-        ComponentEncoder::default().module(&bytes).and_then(|mut encoder| encoder.encode());
+    embed_component_metadata(&mut bytes, &resolve, world, StringEncoding::UTF8, false)
+        .expect("embedded");
+    let encoded = ComponentEncoder::default().module(&bytes).and_then(|encoder| encoder.encode());
     encoded.expect("a component")
 }
 

@@ -57,10 +57,10 @@ fn document(quick: &Quick) -> Dict {
         ("route", Value::from(vec![route(quick)])),
     ]);
     if let Some(address) = &quick.listen {
-        document.insert("listener".to_owned(), table([("address", text(address))]).into());
+        document.insert("listener", table([("address", text(address))]));
     }
     if let Some(url) = &quick.store {
-        document.insert("store".to_owned(), table([("url", text(url))]).into());
+        document.insert("store", table([("url", text(url))]));
     }
     document
 }
@@ -102,7 +102,7 @@ fn route(quick: &Quick) -> Value {
             ("fingerprint", table([("accounts", false.into())]).into()),
             ("until", humantime::format_rfc3339_seconds(until).to_string().into()),
         ]);
-        route.insert("overlap".to_owned(), overlap.into());
+        route.insert("overlap", overlap);
     }
 
     for (field, given) in

@@ -180,7 +180,7 @@ fn contains_key_value(value: &HeaderValue, key: &Key) -> bool {
 pub(super) fn quoted(key: &Key) -> String {
     let text = sfv::StringRef::from_str(key.expose()).expect("a key is printable ASCII");
     let mut quoted = String::with_capacity(key.expose().len() + 2);
-    let _ = sfv::ItemSerializer::with_buffer(&mut quoted).bare_item(text);
+    let _ = sfv::ItemSerializer::with_buffer(&mut quoted, text);
     quoted
 }
 

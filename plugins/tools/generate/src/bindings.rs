@@ -3,8 +3,8 @@
 use std::fs;
 
 use anyhow::{Context, Result};
+use wit_bindgen_core::wit_parser::Resolve;
 use wit_bindgen_core::{Files, WorldGenerator};
-use wit_parser::Resolve;
 
 use crate::Generated;
 

@@ -45,7 +45,7 @@ pub(crate) fn composed(guest: &[u8]) -> Vec<u8> {
             _ => break,
         }
         let (id, range) = payload.as_section().expect("a section");
-        outer.section(&RawSection { id, data: &guest[range] });
+        outer.section(&RawSection { id, data: &guest[range.start as usize..range.end as usize] });
     }
     outer.section(&RawSection { id: ComponentSectionId::Component.into(), data: guest });
     outer.section(ComponentInstanceSection::new().instantiate(0, imports));

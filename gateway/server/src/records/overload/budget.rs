@@ -106,7 +106,7 @@ impl Charge {
         let more = bytes.saturating_sub(self.bytes);
         let raised = |before: usize| before.checked_add(more).filter(|after| fits(before, *after));
         let taken = &self.budget.taken;
-        let has_fitted = taken.fetch_update(Ordering::SeqCst, Ordering::SeqCst, raised).is_ok();
+        let has_fitted = taken.try_update(Ordering::SeqCst, Ordering::SeqCst, raised).is_ok();
         if has_fitted {
             self.bytes += more;
         }

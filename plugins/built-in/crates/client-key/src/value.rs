@@ -14,8 +14,8 @@
 use std::borrow::Cow;
 use std::fmt;
 
-use sfv::visitor::{Ignored, ItemVisitor, ParameterVisitor, parameter_visitor_with};
-use sfv::{BareItemFromInput, Parser, StringRef};
+use sfv::visitor::Ignored;
+use sfv::{BareItemFromInput, Parser};
 
 /// Which ways of writing are accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,7 +82,17 @@ fn trim(mut line: &[u8]) -> &[u8] {
 }
 
 fn quoted(line: &[u8]) -> Result<Cow<'_, str>, Invalid> {
-    Parser::new(line).parse_item_with_visitor(QuotedKey).map_err(|_| Invalid::NotAString)
+    let mut item = None;
+    let keep_and_ignore_parameters = |found| {
+        item = Some(found);
+        Ignored
+    };
+    let parsed = Parser::new(line).parse_item_with_visitor(keep_and_ignore_parameters);
+    match parsed.ok().and(item) {
+        Some(BareItemFromInput::String(Cow::Borrowed(text))) => Ok(text.as_str().into()),
+        Some(BareItemFromInput::String(Cow::Owned(text))) => Ok(String::from(text).into()),
+        _ => Err(Invalid::NotAString),
+    }
 }
 
 fn bare(line: &[u8]) -> Result<&str, Invalid> {
@@ -92,37 +102,6 @@ fn bare(line: &[u8]) -> Result<&str, Invalid> {
     }
     std::str::from_utf8(line).map_err(|_| Invalid::NotBare)
 }
-
-/// A visitor for `sfv`'s parser. It returns the item's string, and ignores the item's parameters.
-struct QuotedKey;
-
-impl<'de> ItemVisitor<'de> for QuotedKey {
-    type Out = Cow<'de, str>;
-    type Error = NotAString;
-
-    fn bare_item(
-        self,
-        item: BareItemFromInput<'de>,
-    ) -> Result<impl ParameterVisitor<'de, Out = Self::Out>, Self::Error> {
-        let BareItemFromInput::String(text) = item else { return Err(NotAString) };
-        let text = match text {
-            Cow::Borrowed(text) => Cow::Borrowed(StringRef::as_str(text)),
-            Cow::Owned(text) => Cow::Owned(text.into()),
-        };
-        Ok(parameter_visitor_with(Ignored, move |_| Ok(text)))
-    }
-}
-
-#[derive(Debug)]
-struct NotAString;
-
-impl fmt::Display for NotAString {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("not a string")
-    }
-}
-
-impl std::error::Error for NotAString {}
 
 #[cfg(test)]
 mod tests {
