@@ -17,22 +17,25 @@ declare -A version=(
   [actionlint]=1.7.12
   [cargo-deny]=0.19.0
   [cargo-nextest]=0.9.132
-  [django]=5.2.9
   [etcd]=3.4.16
   [gitea]=1.25.5
   [go-nocgo]=1.26.3
   [kubernetes-helm]=4.2.0
   [kubernetes-server]=1.34.3
-  [nodejs]=24.16.0
+  [nodejs]=26.10.0
+  [openjdk]=25.0.2
   [oras]=1.2.3
+  [python]=3.15.1
   [qemu-execve-aarch64]=10.2.2
   [redis-server]=8.8.0
   [shellcheck]=0.11.0
   [traefik]=3.7.1
   [valkey-server]=9.1.0
 )
-# The machine's own Node and Go are used from these versions on. Those of Debian 12 are older.
-declare -A version_min=([nodejs]=20 [go-nocgo]=1.26)
+# Go and Maven download these releases of themselves, because conda-forge has only older ones.
+version+=([go]=1.27.5 [maven]=3.10.3)
+# The machine's own programs are used from these versions on. Those of Debian 12 are older.
+declare -A version_min=([go]=1.27 [maven]=3.10 [nodejs]=26 [openjdk]=25 [python]=$(<.python-version))
 conda=$(command -v micromamba || command -v mamba || command -v conda || true)
 
 say() { echo "setup: $*" >&2; }
@@ -59,7 +62,7 @@ for purpose; do
     ci) needed+=(make) ;;
     check) if [ "$EUID" -eq 0 ] || [ -z "$conda" ]; then needed+=(redis-server); fi ;;
     lint) needed+=(python3-venv "$node" npm go:golang-go) ;;
-    docs) needed+=(python3-venv npm) ;;
+    docs) needed+=(python3-venv "$node" npm) ;;
     docs-test) needed+=(python3-venv curl openssl redis-server sqlite3 "$node" npm) ;;
     test)
       needed+=(redis-server curl faketime "$nginx" xz:xz-utils)
@@ -168,7 +171,7 @@ if [ ${#options[@]} -gt 0 ]; then
 fi
 
 # Installs a package in target/tools/PACKAGE-VERSION, and links one of its programs.
-from_conda() { # package, program, link, further packages…
+from_conda() { # package, program, link
   local into=$PWD/target/tools/$1-${version[$1]}
   if [ ! -e "$into/installed" ]; then
     if [ -z "$conda" ]; then
@@ -177,7 +180,7 @@ from_conda() { # package, program, link, further packages…
     fi
     say "installing $1 ${version[$1]} from conda-forge"
     rm -rf "$into"
-    "$conda" create --quiet -y -p "$into" --override-channels -c conda-forge "$1=${version[$1]}" "${@:4}" >&2 || return
+    "$conda" create --quiet -y -p "$into" --override-channels -c conda-forge "$1=${version[$1]}" >&2 || return
     touch "$into/installed"
   fi
   [ "$3" -ef "$into/bin/$2" ] || { mkdir -p "$(dirname "$3")" && ln -sfr "$into/bin/$2" "$3"; }
@@ -191,15 +194,33 @@ cargo_tool() { # package
 
 # Puts the pinned version before the machine's own on the PATH, if that is too old.
 replace_if_old() { # package, what the machine's program prints as its version, programs…
-  local own program
-  own=$(grep -oE '[0-9]+(\.[0-9]+)+' <<<"$2" | head -n 1)
+  local own program install=from_conda
+  own=$(grep -oE '[0-9]+(\.[0-9]+)*\b' <<<"$2" | head -n 1 || true)
   if printf '%s\n' "${version_min[$1]}" "$own" | sort --version-sort --check=quiet; then return; fi
   if [ -z "$conda" ]; then
     say "$3 $own is too old for some suites. With micromamba on the PATH, ${version[$1]} is installed in target/tools"
     return
   fi
-  for program in "${@:3}"; do from_conda "$1" "$program" "target/tools/bin/$program"; done
+  case $1 in go | maven) install=download_$1 ;; esac
+  mkdir -p target/tools/bin
+  for program in "${@:3}"; do "$install" "$1" "$program" "target/tools/bin/$program"; done
   hash -r
+}
+
+# Debian's Go cannot download a toolchain yet, so that of conda-forge does.
+download_go() { # package, program, link
+  local root
+  from_conda go-nocgo go target/tools/older-go
+  root=$(GOTOOLCHAIN=go${version[$1]} target/tools/older-go env GOROOT)
+  ln -sf "$root/bin/$2" "$3"
+}
+
+download_maven() { # package, program, link
+  say "installing Maven ${version[$1]}"
+  mvn --batch-mode --quiet dependency:copy -DoutputDirectory=target/tools \
+    "-Dartifact=org.apache.maven:apache-maven:${version[$1]}:tar.gz:bin" >&2
+  tar -xzf "target/tools/apache-maven-${version[$1]}-bin.tar.gz" -C target/tools --no-same-owner
+  ln -sfr "target/tools/apache-maven-${version[$1]}/bin/$2" "$3"
 }
 
 from_source() { # package, advice
@@ -214,14 +235,10 @@ from_source() { # package, advice
 }
 
 python_packages() { # requirements file, folder for the environment
-  if cmp -s "$1" "$2/requirements.txt"; then return; fi
+  if cmp -s "$1" "$2/requirements.txt" && [ "$("$2/bin/python" --version)" = "$(python3 --version)" ]; then return; fi
   say "installing $1 in $2"
-  # A file with hashes lists every dependency. When pip 23.2 resolves them again, it ignores the pinned version of one
-  # that has an extra, such as pyjwt[crypto], and fails as soon as a newer version exists.
-  local options=(--quiet --disable-pip-version-check)
-  if grep -q -e --hash= "$1"; then options+=(--no-deps); fi
   python3 -m venv --clear "$2" &&
-    "$2/bin/pip" install "${options[@]}" -r "$1" >&2 &&
+    "$2/bin/pip" install --quiet --disable-pip-version-check -r "$1" >&2 &&
     cp "$1" "$2/requirements.txt"
 }
 
@@ -301,8 +318,12 @@ other_servers() { # folder, requirements file, options of cargo…
   try "${install[@]}" idempotent-proxy-server@1.2.2
 }
 
-if [[ " ${needed[*]} " == *" $node "* ]]; then replace_if_old nodejs "$(node --version)" node npm npx; fi
-if [[ " ${needed[*]} " == *" go:golang-go "* ]]; then replace_if_old go-nocgo "$(go version)" go gofmt; fi
+needs() { [[ " ${needed[*]}" == *" $1"* ]]; } # the beginning of an entry
+if needs python3; then replace_if_old python "$(python3 --version)" python3; fi
+if needs node:; then replace_if_old nodejs "$(node --version)" node npm npx; fi
+if needs go:; then replace_if_old go "$(go version)" go gofmt; fi
+if needs java; then replace_if_old openjdk "$(java --version)" java javac jar keytool; fi
+if needs mvn:; then replace_if_old maven "$(mvn --batch-mode --quiet --version)" mvn; fi
 
 # A user who is not root needs no sudo for `make check`.
 if wanted check && ! command -v redis-server >/dev/null; then
@@ -327,7 +348,7 @@ fi
 
 if wanted docs; then
   python_packages deploy/site/requirements.txt target/docs/python
-  npm_archive mermaid@11.17.2 6ad2f42c3fc26bbf9e45cbb6d11898972573ea52b33a5f4ff51952899f950ffd target/docs/mermaid
+  npm_archive mermaid@13.0.0 b53f1c4cf2da9c6c17fc1f09c47e5468a53df95b946bf971de53fcd675e0400f target/docs/mermaid
 fi
 
 if wanted packages lint; then python_packages tests/deploy/packages/requirements.txt target/package-trials; fi
@@ -369,7 +390,10 @@ if wanted neighbours; then
 
   # Whole applications.
   from_conda gitea gitea "$into/bin/gitea"
-  from_conda django python "$into/bin/django-python" python=3.13
+  # Started through a link, Python would not find its environment.
+  rm -f "$into/bin/django-python"
+  printf '#!/usr/bin/env bash\nexec %q "$@"\n' "$PWD/$into/python/bin/python" >"$into/bin/django-python"
+  chmod +x "$into/bin/django-python"
   python_packages "$programs/applications/requirements.txt" "$into/kinto"
   python_source "$programs/applications/sources.txt" "$into/kinto" "$into/kinto-http"
 fi
@@ -382,7 +406,7 @@ fi
 if wanted clients; then
   jars "$programs/java/pom.xml" "$into/java/lib"
   (cd "$into/java/lib" && sha256sum --quiet --strict --check "$OLDPWD/$programs/java/sha256sums" >&2)
-  javac -d "$into/java/classes" -cp "$into/java/lib/*" "$programs"/java/*.java
+  javac --release "${version_min[openjdk]}" -d "$into/java/classes" -cp "$into/java/lib/*" "$programs"/java/*.java
   go build -C "$programs/go" -o "$PWD/$into/go-client" .
   CGO_ENABLED=0 go build -C "$programs/grpc-go" -o "$PWD/$into/grpc-go" .
 fi
@@ -398,8 +422,8 @@ programs=tests/interop/receipts/programs into=target/receipts
 if wanted receipts-django; then python_packages "$programs/django/requirements.txt" "$into/python"; fi
 if wanted receipts-fastapi; then python_packages "$programs/fastapi/requirements.txt" "$into/fastapi"; fi
 if wanted receipts-express receipts-lint; then node_packages "$programs/express" "$into/node" --ignore-scripts; fi
-# With the system's SQLite, which saves compiling it. The pinned Go names no C compiler by itself.
-if wanted receipts-go; then CGO_ENABLED=1 CC=cc go build -C "$programs/go" -tags libsqlite3 -o "$PWD/$into/go-shop" .; fi
+# With the system's SQLite, which saves compiling it.
+if wanted receipts-go; then go build -C "$programs/go" -tags libsqlite3 -o "$PWD/$into/go-shop" .; fi
 if wanted receipts-lint; then python_packages "$programs/lint-requirements.txt" "$into/lint"; fi
 
 if wanted openapi; then node_packages tests/interop/openapi target/openapi --ignore-scripts; fi

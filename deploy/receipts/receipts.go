@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"log"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -38,9 +39,7 @@ func keepReceipts(db *sql.DB, caller func(*http.Request) string, next http.Handl
 		var headers http.Header
 		status, body, stored, err := withReceipt(db, header, func(tx *sql.Tx) (int, []byte, error) {
 			held := httptest.NewRecorder()
-			for name, values := range w.Header().Clone() {
-				held.Header()[name] = values
-			}
+			maps.Copy(held.Header(), w.Header().Clone())
 			next.ServeHTTP(held, r.WithContext(context.WithValue(r.Context(), receiptTxKey{}, tx)))
 			headers = held.Header()
 			// A cancelled handler may return without a status, which would count as 200.
@@ -57,9 +56,7 @@ func keepReceipts(db *sql.DB, caller func(*http.Request) string, next http.Handl
 			http.Error(w, "internal error", http.StatusInternalServerError)
 			return
 		}
-		for name, values := range headers {
-			w.Header()[name] = values
-		}
+		maps.Copy(w.Header(), headers)
 		if stored != "" {
 			w.Header().Set("Idempotency-Receipt", stored)
 		}
@@ -105,7 +102,7 @@ func withReceipt(db *sql.DB, header string, work func(*sql.Tx) (int, []byte, err
 }
 
 func parseReceipts(header string) (ids, digests []string) {
-	for _, receipt := range strings.Fields(strings.ReplaceAll(header, ",", " ")) {
+	for receipt := range strings.FieldsSeq(strings.ReplaceAll(header, ",", " ")) {
 		id, digest, _ := strings.Cut(receipt, ".")
 		ids, digests = append(ids, id), append(digests, digest)
 	}

@@ -40,7 +40,7 @@ class Probe:
 
 
 class Pod(threading.Thread):
-    def __init__(self, kubelet: "Kubelet", resource: Resource) -> None:
+    def __init__(self, kubelet: Kubelet, resource: Resource) -> None:
         super().__init__(name=resource["metadata"]["name"])
         self.kubelet, self.spec, self.labels = kubelet, resource["spec"], resource["metadata"]["labels"]
         self.sandbox = Sandbox(kubelet.cluster, resource, kubelet.directory / self.name, kubelet.services)
@@ -157,7 +157,7 @@ class Kubelet:
         return [pod for pod in list(self.pods.values()) if pod.is_ready and selector.items() <= pod.labels.items()]
 
     @contextlib.contextmanager
-    def running(self) -> Iterator["Kubelet"]:
+    def running(self) -> Iterator[Kubelet]:
         stop = threading.Event()
         thread = threading.Thread(target=self._follow, args=[stop])
         thread.start()

@@ -7,7 +7,7 @@ import socket
 import subprocess
 import time
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 REPOSITORY = pathlib.Path(__file__).resolve().parents[3]
 TOOLS = REPOSITORY / "target/deploy-check/bin"
@@ -16,7 +16,6 @@ PATIENCE_SECONDS = 120
 # What has gone wrong in the threads of pods. It ends every wait.
 FAULTS: list[str] = []
 
-T = TypeVar("T")
 _ports_given: set[int] = set()
 
 
@@ -36,7 +35,7 @@ def free_port() -> int:
             return port
 
 
-def until(what: str, attempt: Callable[[], T | None]) -> T:
+def until[T](what: str, attempt: Callable[[], T | None]) -> T:
     """The first result of `attempt` that is true. A connection that fails counts as "not yet"."""
     deadline = time.monotonic() + PATIENCE_SECONDS
     while time.monotonic() < deadline:

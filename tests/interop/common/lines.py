@@ -50,7 +50,7 @@ class Call(NamedTuple):
         else:
             self.collected.append(piece)
 
-    def text(self, make: Callable[["Call"], object]) -> str:
+    def text(self, make: Callable[[Call], object]) -> str:
         """Makes the call, and returns its whole answer."""
         pieces: list[str] = []
         make(self._replace(collected=pieces))

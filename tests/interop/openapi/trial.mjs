@@ -11,7 +11,6 @@ import { createServer } from "node:http";
 import { createInterface } from "node:readline";
 
 import { validate } from "@readme/openapi-parser";
-import ts from "typescript";
 import YAML from "yaml";
 
 const ONCEGATE = process.argv[2];
@@ -84,9 +83,7 @@ assert.ok(verdict.valid, JSON.stringify(verdict.errors?.slice(0, 5)));
 const path = "/repos/{owner}/{repo}/issues";
 writeFileSync("part.json", JSON.stringify({ ...published, servers: [{ url: "/" }], paths: { [path]: published.paths[path] } }));
 execFileSync("node_modules/.bin/oazapfts", ["--argumentStyle", "object", "part.json", "client.ts"]);
-const compilerOptions = { module: ts.ModuleKind.ESNext, target: ts.ScriptTarget.ES2022 };
-writeFileSync("client.mjs", ts.transpileModule(readFileSync("client.ts", "utf8"), { compilerOptions }).outputText);
-const client = await import("./client.mjs");
+const client = await import("./client.ts");
 
 rmSync("data", { recursive: true, force: true });
 const gateway = spawn(ONCEGATE, ["serve", "--config", "oncegate.toml", "--listen", "127.0.0.1:0"], {

@@ -15,7 +15,7 @@ installed=$PWD/../../../../target/receipts
 # TypeScript looks for packages beside the source.
 cp express/*.js "$installed/node/"
 (cd "$installed/node" && node_modules/.bin/tsc --noEmit --strict --allowJs --checkJs --skipLibCheck \
-  --module node16 --types node shop.js receipts.js)
+  --module nodenext --types node shop.js receipts.js)
 
-(cd go && CGO_ENABLED=1 CC=cc go vet -tags libsqlite3 . && gofmt -d ./*.go | diff /dev/null -)
+(cd go && go vet -tags libsqlite3 . && gofmt -d ./*.go | diff /dev/null -)
 echo "receipts: the examples pass ruff, mypy, tsc, go vet and gofmt"

@@ -118,11 +118,9 @@ func main() {
 	var running sync.WaitGroup
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 		r := parse(lines.Text())
-		running.Add(1)
-		go func() {
-			defer running.Done()
+		running.Go(func() {
 			fmt.Print(r.serve(send))
-		}()
+		})
 	}
 	running.Wait()
 }

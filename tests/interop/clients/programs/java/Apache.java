@@ -1,4 +1,5 @@
 import java.io.IOException;
+import java.nio.charset.StandardCharsets;
 import org.apache.hc.client5.http.async.methods.SimpleRequestBuilder;
 import org.apache.hc.client5.http.classic.methods.HttpPost;
 import org.apache.hc.client5.http.impl.async.CloseableHttpAsyncClient;
@@ -15,7 +16,7 @@ import org.apache.hc.core5.util.VersionInfo;
 
 /** Apache HttpClient 5: the classic one, and for HTTP/2 the asynchronous one, which alone speaks it. */
 final class Apache {
-    public static void main(String[] arguments) throws Exception {
+    static void main() throws Exception {
         Client.trust();
         CloseableHttpClient classic = HttpClients.createDefault();
         CloseableHttpAsyncClient async = HttpAsyncClients.createDefault();
@@ -34,7 +35,7 @@ final class Apache {
         return client.execute(post, answer -> new Client.Answer(
             answer.getCode(),
             valueOf(answer.getFirstHeader("Idempotency-Status")),
-            EntityUtils.toString(answer.getEntity())));
+            EntityUtils.toString(answer.getEntity(), StandardCharsets.UTF_8, Integer.MAX_VALUE)));
     }
 
     private static Client.Answer send(CloseableHttpAsyncClient client, Client.Request request) throws Exception {

@@ -1,8 +1,6 @@
-import java.io.BufferedReader;
 import java.io.ByteArrayInputStream;
 import java.io.FileInputStream;
 import java.io.IOException;
-import java.io.InputStreamReader;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -68,13 +66,12 @@ final class Client {
         System.setProperty("javax.net.ssl.trustStorePassword", PASSWORD);
     }
 
-    static void run(String name, Sender sender) throws IOException, InterruptedException {
-        System.out.println(name);
-        var threads = Executors.newCachedThreadPool();
-        var lines = new BufferedReader(new InputStreamReader(System.in));
-        for (String line; (line = lines.readLine()) != null; ) {
+    static void run(String name, Sender sender) {
+        IO.println(name);
+        var threads = Executors.newVirtualThreadPerTaskExecutor();
+        for (String line; (line = IO.readln()) != null; ) {
             Request request = Request.of(line);
-            threads.submit(() -> System.out.println(serve(sender, request)));
+            threads.submit(() -> IO.println(serve(sender, request)));
         }
         // Some clients have threads of their own, which would keep the program alive.
         System.exit(0);

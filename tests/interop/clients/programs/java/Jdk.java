@@ -6,7 +6,7 @@ import java.net.http.HttpResponse.BodyHandlers;
 
 /** The client of the JDK. In clear it offers HTTP/2 by an upgrade. */
 final class Jdk {
-    public static void main(String[] arguments) throws Exception {
+    static void main() throws Exception {
         Client.trust();
         HttpClient client = HttpClient.newHttpClient();
         Client.run("Java's HttpClient " + Runtime.version().toString().split("\\+")[0], request -> {

@@ -11,7 +11,7 @@ import okio.BufferedSink;
 final class Ok {
     private static final MediaType JSON = MediaType.get("application/json");
 
-    public static void main(String[] arguments) throws Exception {
+    static void main() throws Exception {
         Client.trust();
         OkHttpClient client = new OkHttpClient();
         Client.run("OkHttp " + OkHttp.VERSION, request -> {

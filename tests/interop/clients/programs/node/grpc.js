@@ -1,12 +1,11 @@
 // grpc-js as a client or a server of `shop.proto`: grpc.js client|server
 
 import { readFileSync } from "node:fs";
-import { fileURLToPath } from "node:url";
 import grpc from "@grpc/grpc-js";
 import { loadSync } from "@grpc/proto-loader";
 import { PIECES, failure, headersOf, piece, runClient, runServer } from "./lines.js";
 
-const common = (name) => fileURLToPath(new URL(`../../../common/${name}`, import.meta.url));
+const common = (name) => `${import.meta.dirname}/../../../common/${name}`;
 const { Shop } = grpc.loadPackageDefinition(loadSync(common("shop.proto"))).shop;
 
 // A channel retries or hedges only with a policy.

@@ -25,7 +25,7 @@ async function build() {
       return config;
     },
   };`);
-  await start(["node", load.resolve("next/dist/bin/next"), "build", "--no-lint", "site"]).says(/First Load JS/);
+  await start(["node", load.resolve("next/dist/bin/next"), "build", "--webpack", "site"]).says(/Route \(app\)/);
   const application = load("next")({ dir: "site", hostname: "127.0.0.1", port: PORT });
   await application.prepare();
   return application.getRequestHandler();

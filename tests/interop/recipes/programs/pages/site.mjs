@@ -1,4 +1,4 @@
-// The site that browser.mjs describes, with htmx or Turbo: node site.mjs htmx|turbo
+// The site that browser.mjs describes, with htmx or Turbo: node site.mjs "htmx 4"|"htmx 2"|turbo
 import { readFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { text } from "node:stream/consumers";
@@ -6,20 +6,22 @@ import { text } from "node:stream/consumers";
 import { PORT, installed, work } from "../../../common/recipe.mjs";
 import { linesOf } from "./guide.mjs";
 
+const HTMX = {
+  attributes: (action) => `hx-post="/${action}" hx-target="#answers" hx-swap="beforeend"`,
+  rows: {
+    path: (row) => form(row, `remove?row=${row}`),
+    values: (row) => form(row, "remove", `hx-vals='{"row": "${row}"}'`),
+    header: (row) => form(row, "remove", `hx-headers='{"Row": "${row}"}'`),
+    trigger: (row) => form(row, "remove", `id="${row}"`),
+  },
+  type: "text/html",
+  wrap: (html) => html,
+};
+
 const library = process.argv[2];
 const { file, attributes, rows, type, wrap } = {
-  htmx: {
-    file: "htmx.org/dist/htmx.js",
-    attributes: (action) => `hx-post="/${action}" hx-target="#answers" hx-swap="beforeend"`,
-    rows: {
-      path: (row) => form(row, `remove?row=${row}`),
-      values: (row) => form(row, "remove", `hx-vals='{"row": "${row}"}'`),
-      header: (row) => form(row, "remove", `hx-headers='{"Row": "${row}"}'`),
-      trigger: (row) => form(row, "remove", `id="${row}"`),
-    },
-    type: "text/html",
-    wrap: (html) => html,
-  },
+  "htmx 4": { ...HTMX, file: "htmx.org/dist/htmx.js" },
+  "htmx 2": { ...HTMX, file: "htmx-2/dist/htmx.js" },
   turbo: {
     file: "@hotwired/turbo",
     attributes: (action) => `method="post" action="/${action}"`,
@@ -51,7 +53,8 @@ createServer(async (request, response) => {
   if (request.method === "GET") return answer("text/html", page(request.url === "/?keys"));
   const [{ pathname, searchParams }, { headers }] = [new URL(request.url, "http://site"), request];
   const fields = new URLSearchParams(await text(request));
-  const row = searchParams.get("row") ?? fields.get("row") ?? headers.row ?? headers["hx-trigger"] ?? headers["turbo-frame"];
+  const formId = headers["hx-source"]?.split("#")[1] ?? headers["hx-trigger"];
+  const row = searchParams.get("row") ?? fields.get("row") ?? headers.row ?? formId ?? headers["turbo-frame"];
   const name = row ?? pathname.slice(1);
   if (fields.get("item").startsWith("moves-")) response.setHeader("HX-Push-Url", "/moved");
   answer(type, wrap(`<li>${name} ${await work(`${name} ${fields.get("item")}`)}</li>`));

@@ -1,7 +1,7 @@
 // Senders of webhooks. senders.mjs says what each member means. A sender's library signs if it can; those of
 // Shopify, Slack and Square only verify. The retries are those in docs/guide/webhooks.md.
 import { createHmac, sign, verify } from "node:crypto";
-import { gzipSync } from "node:zlib";
+import { crc32 } from "node:zlib";
 
 import { load } from "../../../common/recipe.mjs";
 import { keys } from "./keys.mjs";
@@ -112,8 +112,6 @@ export const webhooks = {
   /** PayPal's SDKs verify by calling PayPal, so this signs and verifies the documented text itself. */
   paypal() {
     const { key, cert } = keys();
-    // Node 18 has a CRC-32 only in the trailer of gzip.
-    const crc32 = (body) => gzipSync(body).subarray(-8).readUInt32LE();
     const signed = (headers, body) =>
       Buffer.from([headers["paypal-transmission-id"], headers["paypal-transmission-time"], "WEBHOOK-1", crc32(body)].join("|"));
     return {
