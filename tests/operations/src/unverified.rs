@@ -28,7 +28,7 @@ fn lasting(rule: &Rule, request: &Request) -> Option<Lasting> {
         Some(_) => return None,
     };
     // The plugin for webhooks compares only the body.
-    let method = Some(request.endpoint.method).filter(|_| !matches!(key, Key::Delivery { .. }));
+    let method = (!matches!(key, Key::Delivery { .. })).then_some(request.endpoint.method);
     let content = (method, request.endpoint.path, request.coupon, request.body);
     let has_host = !looks_random(key);
     let account = [request.account, request.shop, has_host.then_some(request.endpoint.host)];

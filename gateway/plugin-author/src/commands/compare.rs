@@ -108,7 +108,7 @@ impl Compare {
             let new = evaluate(&new, recorded).await.json;
             report.add(recorded, old, new, earlier);
         }
-        let vouched = Some(&same_keys).filter(|_| self.vouch && report.has_same_keys());
+        let vouched = (self.vouch && report.has_same_keys()).then_some(&same_keys);
         match self.json {
             true => writeln!(output(), "{}", report.to_json(vouched))?,
             false => report.print(&mut output(), vouched)?,

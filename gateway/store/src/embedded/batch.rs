@@ -154,7 +154,7 @@ impl BatchEntry {
             Some(Entry { stored, due, len }) => {
                 // An unreadable record may be indexed under another time, so its replacement gets a
                 // new entry.
-                let due = Some(due).filter(|_| stored != StoredRecord::Unreadable);
+                let due = (stored != StoredRecord::Unreadable).then_some(due);
                 Self { stored: Some(stored), len, due, label: None, changed: false }
             }
             None => Self { stored: None, len: 0, due: None, label: None, changed: false },

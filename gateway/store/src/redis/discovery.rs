@@ -170,8 +170,8 @@ async fn query_sentinel(
 fn parse_primary(reply: Value) -> Option<PrimaryInfo> {
     let fields: Vec<String> = redis::from_redis_value(reply).ok()?;
     let value = |name: &str| {
-        let mut pairs = fields.chunks_exact(2);
-        pairs.find(|pair| pair[0] == name).map(|pair| pair[1].clone())
+        let (pairs, _) = fields.as_chunks();
+        pairs.iter().find(|[key, _]| key == name).map(|[_, value]| value.clone())
     };
     let address = Address { host: value("ip")?, port: value("port")?.parse().ok()? };
     let is_replaced = value("failover-state").is_some_and(|at| PROMOTED.contains(&at.as_str()));

@@ -761,7 +761,8 @@ impl Supervisor {
             return ServerConfig::default();
         };
         let value = |name: &str| {
-            reply.chunks_exact(2).find(|pair| pair[0] == name).map(|pair| pair[1].clone())
+            let (pairs, _) = reply.as_chunks();
+            pairs.iter().find(|[key, _]| key == name).map(|[_, value]| value.clone())
         };
         let min_replicas = value("min-replicas-to-write").and_then(|number| number.parse().ok());
         ServerConfig { fsync: value("appendfsync"), min_replicas, wait_refusal: None }

@@ -72,7 +72,7 @@ impl SealingGate {
             .or_else(|| keys().find(is_shared))
             .or_else(|| self.switch.current().filter(|_| self.has_chosen))
             // A gateway that refuses unsealed records must seal, or it would answer *unknown* for its own records.
-            .or_else(|| Some(wanted).filter(|_| !self.accepts_unsealed))
+            .or_else(|| (!self.accepts_unsealed).then_some(wanted))
     }
 }
 

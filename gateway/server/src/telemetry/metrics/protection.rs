@@ -95,6 +95,6 @@ impl MissedWrites {
         let run = self.run.load(Relaxed);
         let count = |why: &Miss| self.by_cause[*why as usize].load(Relaxed);
         let is_unusual = run >= RUN_MIN.max(TIMES_LONGEST * self.longest.load(Relaxed));
-        Some((run, Miss::ALL.into_iter().max_by_key(count)?)).filter(|_| is_unusual)
+        is_unusual.then_some((run, Miss::ALL.into_iter().max_by_key(count)?))
     }
 }
