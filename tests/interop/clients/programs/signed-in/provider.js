@@ -3,6 +3,7 @@
 import { generateKeyPairSync, randomUUID } from "node:crypto";
 
 import Provider from "oidc-provider";
+import { createMemoryAdapter } from "oidc-provider/lib/adapters/memory_adapter.js";
 
 import { listen } from "./servers.js";
 
@@ -16,6 +17,7 @@ function newKey() {
 /** With `isOpaque`, access tokens are no JWTs, and only the endpoint /userinfo knows their user. */
 export async function startProvider(site, isOpaque) {
   const keys = [];
+  const adapter = createMemoryAdapter();
   let provider;
 
   async function signIn(request, answer) {
@@ -31,6 +33,7 @@ export async function startProvider(site, isOpaque) {
   function rotate() {
     keys.unshift(newKey());
     provider = new Provider(control.url, {
+      adapter,
       jwks: { keys: [...keys] },
       cookies: { keys: ["of this test"] },
       clients: [

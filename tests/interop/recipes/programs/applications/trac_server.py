@@ -5,12 +5,17 @@ the item `revoke`.
 """
 
 import io
+import sqlite3
 from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qs
 
 import recipe
+
+# Trac 1.6 reads this attribute while it is imported. Python has removed it.
+sqlite3.version_info = (2, 6, 0)  # type: ignore[attr-defined]
+
 from trac.env import Environment
 from trac.perm import PermissionSystem
 from trac.web.main import dispatch_request

@@ -23,7 +23,11 @@ function standard(library, prefix) {
       const signature = webhook.sign(id, new Date(time * 1000), body);
       return { body, headers: { [`${prefix}-id`]: id, [`${prefix}-timestamp`]: time, [`${prefix}-signature`]: signature } };
     },
-    verify: ({ headers, body }) => webhook.verify(body, headers),
+    verify({ headers, body }) {
+      // This throws if the signature is wrong. Svix returns nothing otherwise.
+      webhook.verify(body, headers);
+      return true;
+    },
   };
 }
 
