@@ -101,7 +101,7 @@ for purpose; do
     # The notices of an image contain the licence of musl.
     images-test) needed+=(git python3 /usr/share/doc/musl-dev/copyright:musl-dev) ;;
     publish) needed+=(skopeo gh) ;;
-    languages) needed+=(redis-server python3-venv java:default-jre-headless mvn:maven) ;;
+    languages) needed+=(redis-server python3-venv "$node" npm go:golang-go java:default-jre-headless mvn:maven) ;;
     openapi) needed+=("$node" npm) ;;
     console) needed+=(chromium "$node" npm redis-server) ;;
     release) needed+=(musl-gcc:musl-tools perl) ;;
