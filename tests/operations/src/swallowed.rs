@@ -253,12 +253,26 @@ fn exceptions_between(
                 true => merged_by(history, first, written, attempt, read),
                 false => shared_by_callers(history, first, written, attempt, read),
             };
+            let is_unmarked = exception == Some(Exception::TenantAdded)
+                && is_before_transition(history, first, written.rule);
             let is_excluded = exception != Some(Exception::GuestsShareReceipt)
+                && !is_unmarked
                 && must_be_apart(history, first, attempt, read);
             exceptions.extend(exception.filter(|_| !is_excluded));
         }
     }
     exceptions
+}
+
+/// Whether the gateway of `first` had no reason to mark its record. That happens if another gateway removes an entry
+/// of `tenant` later, and the transition begins only with its rollback.
+fn is_before_transition(history: &History, first: &Attempt, rule: &Rule) -> bool {
+    let routes = history.deployments[..first.deployment].iter().flat_map(|it| &it.policy.routes);
+    let mut earlier = routes.filter_map(|route| Some(&route.guard.as_ref()?.rule));
+    let has_shorter_tenant = |it: &Rule| {
+        it.operation == rule.operation && it.scope != rule.scope && rule.scope.extends(it.scope)
+    };
+    first.overlaps.is_empty() && !earlier.any(has_shorter_tenant)
 }
 
 /// A key is new again after its retention. An overlap may keep a key that a client has sent for as long as the
