@@ -101,7 +101,7 @@ fn a_crate_depends_only_on_lower_layers() {
 
 #[test]
 fn the_core_depends_only_on_libraries_that_encode() {
-    assert_eq!(dependencies("core"), ["const-hex", "serde"]);
+    assert_eq!(dependencies("core"), ["const-hex"]);
 }
 
 #[test]
