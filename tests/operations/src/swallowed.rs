@@ -471,15 +471,22 @@ fn is_only_by_ended_overlap(history: &History, first: &Attempt, attempt: &Attemp
     !common.is_empty() && common.iter().all(has_ended)
 }
 
-/// Whether the gateway of `first` had returned to an earlier file, whose fingerprint that of `attempt` no longer compares.
+/// Whether only some gateways had returned to an earlier file when `first` came, and the gateway of `attempt` does not
+/// compare the fingerprint of its record.
 fn is_during_rollback(history: &History, first: &Attempt, attempt: &Attempt) -> bool {
     let [writer, reader] = [first, attempt].map(|one| &history.deployments[one.deployment]);
     let written = history.guard_of(first).map(|guard| guard.rule.fingerprint);
     let own = history.guard_of(attempt).map(|guard| &guard.rule);
     let mut compared = own.into_iter().chain(attempt.overlaps.iter().map(|old| &old.rule));
 
-    writer.file < reader.file
-        && reader.began < writer.began
+    let has_writer_returned = writer.file < reader.file && reader.began < writer.began;
+    // The reader may have a new file by now, which the operator has made from the earlier one.
+    let has_other_returned = history.deployments.iter().any(|other| {
+        other.file < writer.file
+            && writer.began < other.began
+            && other.served_between(first.at, first.at)
+    });
+    (has_writer_returned || has_other_returned)
         && compared.all(|rule| Some(rule.fingerprint) != written)
 }
 
