@@ -484,6 +484,7 @@ fn is_during_rollback(history: &History, first: &Attempt, attempt: &Attempt) -> 
     let has_other_returned = history.deployments.iter().any(|other| {
         other.file < writer.file
             && writer.began < other.began
+            && other.began <= reader.began
             && other.served_between(first.at, first.at)
     });
     (has_writer_returned || has_other_returned)
