@@ -72,6 +72,3 @@ pub use request::decompress_stream::decompress_stream;
 pub use request::view::{content_bytes, is_compressed};
 pub use request::{BodyCache, Request, Response};
 pub use strict_parsers::{as_read_by_0_3, is_read_leniently, was_read_leniently};
-
-// Cargo.toml explains why this crate is linked.
-use heck as _;
