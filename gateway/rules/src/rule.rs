@@ -58,7 +58,7 @@ pub struct Rule {
     pub path_parameters: PathParameters,
     /// `scope`, with the `tenant` of its authenticator.
     pub scope: Scope,
-    /// The entries of `scope_fallback`.
+    /// The entries of `scope_fallback`, as its epoch has them. [`Rule::fallback`] returns those that count.
     pub fallback: Option<Vec<String>>,
     /// `fingerprint`.
     pub fingerprint: Fingerprint,
@@ -160,14 +160,15 @@ impl Rule {
         }
     }
 
-    /// The entries of `scope_fallback`, as far as they are known.
-    pub fn fallback(&self) -> &[String] {
-        self.fallback.as_deref().unwrap_or_default()
+    /// The entries of `scope_fallback` that its scope can have, as far as they are known.
+    pub fn fallback(&self) -> Vec<&str> {
+        let entries = self.fallback.iter().flatten().map(String::as_str);
+        entries.filter(|entry| self.scope.callers.can_fall_back_to(entry)).collect()
     }
 
     /// Whether it is known to have no `scope_fallback`.
     pub fn lacks_fallback(&self) -> bool {
-        self.fallback.as_ref().is_some_and(Vec::is_empty)
+        self.fallback.is_some() && self.fallback().is_empty()
     }
 
     /// Whether it finds all records of `earlier`. It may find keys in further requests, or tell further callers apart.

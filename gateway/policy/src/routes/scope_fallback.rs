@@ -16,6 +16,9 @@ pub struct ScopeFallback {
 }
 
 impl ScopeFallback {
+    /// How an entry that names a cookie begins.
+    pub const COOKIE_PREFIX: &str = "cookie:";
+
     /// The entries as the policy writes them, separated by commas.
     pub fn describe(&self) -> String {
         Self::describe_entries(&self.sources)
@@ -25,14 +28,12 @@ impl ScopeFallback {
     /// their descriptions of key rules (epochs).
     pub fn describe_entries(sources: &[ScopeSource]) -> String {
         let entry = |source: &ScopeSource| match source.cookie() {
-            Some(name) => format!("{COOKIE_PREFIX}{name}"),
+            Some(name) => format!("{}{name}", Self::COOKIE_PREFIX),
             None => source.header().unwrap_or_default().to_owned(),
         };
         sources.iter().map(entry).collect::<Vec<_>>().join(", ")
     }
 }
-
-const COOKIE_PREFIX: &str = "cookie:";
 
 /// One entry of the setting: `"X-Api-Key"` or `"cookie:session"`.
 #[derive(Clone, Debug)]
@@ -40,7 +41,8 @@ pub(crate) struct FallbackEntry(pub(crate) ScopeSource);
 
 impl Read for FallbackEntry {
     fn read(node: &Node<'_>) -> Option<Self> {
-        let Some(name) = node.value.as_str().and_then(|text| text.strip_prefix(COOKIE_PREFIX))
+        let Some(name) =
+            node.value.as_str().and_then(|text| text.strip_prefix(ScopeFallback::COOKIE_PREFIX))
         else {
             return Header::read(node).map(|header| Self(ScopeSource::Header(header.0)));
         };

@@ -132,10 +132,11 @@ impl Case<'_, '_> {
             return Some(Flaw::FurtherRequests(samples.pattern_of(self.request).to_string()));
         }
         // A shared scope has all callers already.
+        let has_entries = |served: &Rule| served.fallback.as_ref().is_none_or(|it| !it.is_empty());
         if has_fallback
             && rule.scope.callers != Callers::Shared
             && original.lacks_fallback()
-            && !self.has_served(rule, |_, served| !served.lacks_fallback())
+            && !self.has_served(rule, |_, served| has_entries(served))
         {
             return Some(Flaw::FurtherCallers);
         }

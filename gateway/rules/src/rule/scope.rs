@@ -54,10 +54,25 @@ impl Callers {
             ScopeSource::Principal { of, .. } => Self::Principal(of),
         }
     }
+
+    /// Whether this entry of `scope_fallback` can stand in for the scope. An authenticator can have any entry, and a
+    /// header only another header.
+    pub(super) fn can_fall_back_to(&self, entry: &str) -> bool {
+        match self {
+            Self::Principal(_) | Self::Unknown(_) => true,
+            Self::Header(header) | Self::Cookie { header: Some(header), .. } => {
+                entry != header && !entry.starts_with(ScopeFallback::COOKIE_PREFIX)
+            }
+            Self::Cookie { header: None, .. } | Self::Shared => false,
+        }
+    }
 }
 
-/// The entries of `scope_fallback` that apply to `rule`, each as text. `rule` has the key settings of `guard`, or
+/// The entries of `scope_fallback` in the epoch of `rule`, each as text. `rule` has the key settings of `guard`, or
 /// those of one of its overlaps.
+///
+/// An overlap's list can have entries of its route that never apply to its own scope. Stored epochs have them too,
+/// so they are left out only when the list is read.
 pub(super) fn fallback_of(guard: &Guard, rule: KeyRule<'_>) -> Vec<String> {
     // An overlap without its own `scope_fallback` takes the route's, unless it has another authenticator than the
     // route.

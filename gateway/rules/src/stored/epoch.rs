@@ -185,7 +185,9 @@ impl Rule {
             }
             Part::PathParameters => self.path_parameters.names.join(", "),
             Part::Scope => self.scope.to_string(),
-            Part::Fallback => Some(self.fallback().join(", ")).filter(|text| !text.is_empty())?,
+            Part::Fallback => {
+                Some(self.fallback.as_ref()?.join(", ")).filter(|text| !text.is_empty())?
+            }
             Part::Fingerprint => format!("{}, v{FINGERPRINT_VERSION}", self.fingerprint.comparison),
             Part::Secrets => self.secrets.as_ref()?.text(),
         })

@@ -53,6 +53,23 @@ fn a_fallback_gives_a_shared_scope_no_further_callers() {
 }
 
 #[test]
+fn an_old_rule_keeps_only_the_fallback_that_its_scope_can_have() {
+    let own = [
+        r#"scope = { auth = "north" }"#,
+        r#"scope_fallback = ["X-Api-Key", "X-Account", "cookie:cart"]"#,
+    ];
+    let kept = |scope: &str| {
+        let overlap = format!(r#"overlap = {{ until = "2030-01-20T00:00:00Z", scope = {scope} }}"#);
+        with_verdict(file(&[own[0], own[1], &overlap]), &policy(&own), |verdict| {
+            verdict.old_rules[0].rule.fallback().join(", ")
+        })
+    };
+
+    assert_eq!(kept(r#"{ cookie = "cart" }"#), "");
+    assert_eq!(kept(r#"{ header = "X-Account" }"#), "x-api-key");
+}
+
+#[test]
 fn an_overlap_may_keep_any_retention_that_its_rule_has_had() {
     let history = gateway(&[(&[CONTENT_KEY, LONGER], HOUR)], &[CONTENT_KEY]);
     assert!(with_verdict(history, &policy(&[OF_CONTENT, LONGER]), |verdict| verdict

@@ -165,7 +165,17 @@ fn histories_of_policy_changes_keep_the_promises() {
 /// the same.
 #[test]
 fn seeds_that_have_failed_keep_the_promises() {
-    let seeds = [485, 627, 1090, 1574, 551_000_122, 552_003_533, 554_008_808, 557_001_075];
+    let seeds = [
+        485,
+        627,
+        1090,
+        1574,
+        551_000_122,
+        552_003_533,
+        554_008_808,
+        557_001_075,
+        179_939_233_402_997,
+    ];
     let (_, failed) = run_all(&seeds);
     assert!(failed.is_empty(), "these seeds break a promise: {failed:?}");
 }

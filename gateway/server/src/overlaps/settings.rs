@@ -51,10 +51,11 @@ pub(super) fn of(
     }
     // A rule that may merge requests gets its `scope_fallback` even if that is empty, so that it does not take the
     // route's.
-    if let Some(fallback) = rule.fallback.as_ref().filter(|_| own.may_be_merged_by(rule))
-        && (rule.scope.callers != Callers::Shared || !fallback.is_empty())
+    if rule.fallback.is_some()
+        && own.may_be_merged_by(rule)
+        && rule.scope.callers != Callers::Shared
     {
-        table["scope_fallback"] = json!(fallback);
+        table["scope_fallback"] = json!(rule.fallback());
     }
     if differs(Part::Fingerprint) {
         table["fingerprint"] = value_of(&toml.fingerprint).ok_or_else(unknown)?;
