@@ -60,10 +60,16 @@ pub(crate) fn must_be_apart(
 /// Whether an earlier operation had the record of an old rule, so that `first` has run without it.
 pub(crate) fn has_passed_by(history: &History, first: &Attempt, lookup: &Lookup<'_>) -> bool {
     let mut before = history.attempts.iter().filter(|other| other.at < first.at);
-    own_identity(history, first).as_ref() != Some(&lookup.identity)
+    let own = own_identity(history, first);
+    let has_record = |held: &[Lookup<'_>]| held.iter().any(|held| held.identity == lookup.identity);
+    // A user also passes by the record that another user holds for a credential.
+    let is_user = own.as_ref().is_some_and(|own| own.caller.is_verified());
+
+    own.as_ref() != Some(&lookup.identity)
         && before.any(|other| {
-            history.lookups(other).iter().any(|held| held.identity == lookup.identity)
-                && is_apart_for_writer(history, other, first, &lookup.identity)
+            let is_anothers = has_record(&history.lookups(other))
+                && is_apart_for_writer(history, other, first, &lookup.identity);
+            is_anothers || (is_user && has_record(&history.lookups_of_credential(other)))
         })
 }
 

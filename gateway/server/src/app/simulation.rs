@@ -175,6 +175,7 @@ fn seeds_that_have_failed_keep_the_promises() {
         554_008_808,
         557_001_075,
         179_939_233_402_997,
+        179_939_298_309_005,
     ];
     let (_, failed) = run_all(&seeds);
     assert!(failed.is_empty(), "these seeds break a promise: {failed:?}");

@@ -42,6 +42,8 @@ const KEPT_FOR_RECEIPT_MAX: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 pub(crate) enum WrittenFor {
     /// The record does not say, or its writer had other rules.
     Unknown,
+    /// Its writer had other rules, as before a rollback, but has found the same caller. The keys cannot be compared.
+    SameCaller,
     SameCallerAndKey,
     OtherKey,
     OtherCaller,
@@ -182,7 +184,7 @@ pub(crate) fn may_be_anothers(context: &Context, plan: &Plan, verdict: &ReserveV
         ReserveVerdict::Proceed { .. } | ReserveVerdict::Expired { .. } => false,
         ReserveVerdict::Replay { response, .. } => !matches!(
             written_for(context, plan, Label::of_response(response).as_ref()),
-            WrittenFor::Unknown | WrittenFor::SameCallerAndKey
+            WrittenFor::Unknown | WrittenFor::SameCaller | WrittenFor::SameCallerAndKey
         ),
         ReserveVerdict::Mismatch
         | ReserveVerdict::Busy { .. }
@@ -204,7 +206,12 @@ pub(crate) fn written_for(context: &Context, plan: &Plan, label: Option<&Label>)
         return WrittenFor::Unknown;
     };
     let by_their_rule = readings.all.iter().filter(|own| own.rule == theirs.rule);
-    by_their_rule.map(|own| compare(own, &theirs)).min().unwrap_or(WrittenFor::Unknown)
+    let is_same_caller =
+        |own: Reading| (own.caller, own.account) == (theirs.caller, theirs.account);
+    let by_caller = readings.own.is_some_and(is_same_caller).then_some(WrittenFor::SameCaller);
+
+    let closest = by_their_rule.map(|own| compare(own, &theirs)).min();
+    closest.or(by_caller).unwrap_or(WrittenFor::Unknown)
 }
 
 /// Compares two readings by one rule.
@@ -223,7 +230,8 @@ fn compare(own: &Reading, theirs: &Reading) -> WrittenFor {
 impl WrittenFor {
     /// Whether it shows that the request is a retry. A key that one caller sends again is always one.
     pub(super) fn is_retry(self, planned: &PlannedRecord) -> bool {
-        self == Self::SameCallerAndKey || (self == Self::OtherKey && !planned.is_derived)
+        self == Self::SameCallerAndKey
+            || (matches!(self, Self::SameCaller | Self::OtherKey) && !planned.is_derived)
     }
 
     pub(super) fn standing(self, plan: &Plan, planned: &PlannedRecord) -> Standing {
@@ -231,7 +239,9 @@ impl WrittenFor {
             Role::Own => matches!(self, Self::OtherCaller | Self::OtherRoute),
             // Such a record is there for a retry whose caller or key looks different.
             Role::Auxiliary => self == Self::OtherRoute,
-            Role::Old => self != Self::Unknown && !self.is_retry(planned),
+            Role::Old => {
+                !matches!(self, Self::Unknown | Self::SameCaller) && !self.is_retry(planned)
+            }
         };
         if !is_anothers {
             Standing::Counts
