@@ -93,7 +93,9 @@ fn is_occupied(history: &History, first: &Attempt, attempt: &Attempt) -> bool {
         .guard_of(first)
         .zip(history.guard_of(attempt))
         .is_some_and(|(one, other)| one.rule.operation != other.rule.operation);
-    if own.is_none() && is_of_other_route && may_share_record(history, first, attempt) {
+    let is_apart = |read: &Lookup<'_>| is_apart_for_writer(history, first, attempt, &read.identity);
+    let is_anothers = is_of_other_route || history.lookups(attempt).iter().any(is_apart);
+    if own.is_none() && is_anothers && may_share_record(history, first, attempt) {
         return true;
     }
     // A retry that takes a record over labels all its records as the first attempt did.
