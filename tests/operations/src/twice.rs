@@ -210,14 +210,26 @@ fn excuse_of_removal(
     forwarding().any(|later| began_on_empty_store(history, later)).then_some(Exception::EmptyStore)
 }
 
-/// Whether `later` has the routes of the policy that was the last before it to forward this endpoint.
+/// Whether `later` has the routes of the last policy before it that did not enforce a guard for this endpoint, or of
+/// the last one that had no guard at all, not even in shadow mode.
 fn undoes_new_guard(history: &History, later: &Deployment, endpoint: Endpoint) -> bool {
+    returns_to_last(history, later, endpoint, |guard| guard.is_none_or(|guard| guard.is_shadow))
+        || returns_to_last(history, later, endpoint, |guard| guard.is_none())
+}
+
+/// Whether `later` has the routes of the last policy before it whose guard for this endpoint `is_missing`.
+fn returns_to_last(
+    history: &History,
+    later: &Deployment,
+    endpoint: Endpoint,
+    is_missing: fn(Option<&Guard>) -> bool,
+) -> bool {
     let is_before_guard = |earlier: &&Deployment| {
         // A policy without any guard may be that of another service.
         let has_guard = earlier.policy.routes.iter().any(|route| route.guard.is_some());
         earlier.began < later.began
             && (has_guard || earlier.policy.has_routes_of(&later.policy))
-            && earlier.policy.guard_for(endpoint).is_none_or(|guard| guard.is_shadow)
+            && is_missing(earlier.policy.guard_for(endpoint))
     };
     let end_of =
         |earlier: &Deployment| earlier.ended.map_or(later.began, |end| end.min(later.began));
