@@ -2,7 +2,7 @@
 //! `docs/reference/overlaps.md`.
 
 use crate::Seconds;
-use crate::history::{Attempt, History, Lookup, Outcome};
+use crate::history::{Attempt, History, Lookup, OldRule, Outcome};
 use crate::request::Request;
 use crate::rule::{Identity, Key};
 
@@ -54,7 +54,26 @@ pub(crate) fn must_be_apart(
     writer.file == reader.file
         && writer.policy == reader.policy
         && !(is_by_receipt && has_record_expired)
+        && !is_rejected_by_old_authenticator(history, attempt)
         && is_apart_for_writer(history, first, attempt, &read.identity)
+}
+
+/// Whether a caller of the route's `scope_fallback` has a further credential that an old authenticator rejects. The
+/// request then has no caller under the route's own rule.
+pub(crate) fn is_rejected_by_old_authenticator(history: &History, attempt: &Attempt) -> bool {
+    let Some(own) = history.guard_of(attempt).map(|guard| &guard.rule) else { return false };
+    let request = &attempt.request;
+    let is_unlisted =
+        |credential| request.value_of(credential).is_some() && !own.fallback.contains(&credential);
+    let rejects_credential = |old: &OldRule| {
+        attempt.at < old.until
+            && old.rule.scope.credential().is_some_and(is_unlisted)
+            && old.rule.caller(request).is_none()
+    };
+
+    own.scope.has_authenticator()
+        && own.caller(request).is_some_and(|caller| !caller.is_verified())
+        && attempt.overlaps.iter().any(rejects_credential)
 }
 
 /// Whether an earlier operation had the record of an old rule, so that `first` has run without it.

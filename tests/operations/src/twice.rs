@@ -1,10 +1,8 @@
 //! The first promise: within its retention, a retry does not run again.
 
-use crate::apart::{has_passed_by, is_apart_for_writer};
+use crate::apart::{has_passed_by, is_apart_for_writer, is_rejected_by_old_authenticator};
 use crate::exception::Exception;
-use crate::history::{
-    Attempt, Deployment, History, KEEP_UNKNOWN, Lookup, OldRule, Outcome, STILL_SERVING,
-};
+use crate::history::{Attempt, Deployment, History, KEEP_UNKNOWN, Lookup, Outcome, STILL_SERVING};
 use crate::policy::Guard;
 use crate::request::{Endpoint, Signature};
 use crate::rule::{Identity, KeySource, Rule};
@@ -73,15 +71,7 @@ fn refusal_of_fallback(history: &History, guard: &Guard, attempt: &Attempt) -> O
     if guard.rule.caller(request)?.is_verified() {
         return None;
     }
-    let rejects_credential = |old: &OldRule| {
-        let is_unlisted = |credential| {
-            request.value_of(credential).is_some() && !guard.rule.fallback.contains(&credential)
-        };
-        attempt.at < old.until
-            && old.rule.scope.credential().is_some_and(is_unlisted)
-            && old.rule.caller(request).is_none()
-    };
-    if guard.rule.scope.has_authenticator() && attempt.overlaps.iter().any(rejects_credential) {
+    if is_rejected_by_old_authenticator(history, attempt) {
         return Some(Exception::RefusedByOldAuthenticator);
     }
     let own = history.lookups(attempt);
