@@ -100,6 +100,7 @@ fn generate(world: &World, good: &[Bytes], rng: &mut Rng) -> Option<Vec<u8>> {
                 max_instructions: 60,
                 max_memories: 1,
                 memory64_enabled: false,
+                compact_imports_enabled: false,
                 gc_enabled,
                 exceptions_enabled,
                 reference_types_enabled: gc_enabled || exceptions_enabled,

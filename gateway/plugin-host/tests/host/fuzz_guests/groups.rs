@@ -152,6 +152,7 @@ fn library(available: &[Export], rng: &mut Rng) -> Option<Vec<u8>> {
         exceptions_enabled: rng.below(2) == 0,
         threads_enabled: false,
         memory64_enabled: false,
+        compact_imports_enabled: false,
         min_types: 2,
         max_types: 6,
         min_funcs: 2,
