@@ -815,7 +815,11 @@ impl Supervisor {
             {
                 return format!("the sentinels name {found} as the primary, no longer {address}");
             }
-            let timeout = self.server.connect_timeout;
+            // The check shares its connection with calls, so it can be queued behind a `WAIT` that blocks.
+            let mut timeout = self.server.connect_timeout;
+            if set.awaited.get() > 0 {
+                timeout += self.server.wait_timeout;
+            }
             let reads_before = read_counter.count();
             let rechecked =
                 tokio::time::timeout(timeout, self.recheck(&mut connection, address, &set.awaited))
