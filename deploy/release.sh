@@ -32,7 +32,11 @@ events() {
   publish "$target" oncegate-events byhand effect
 }
 
-names() { cargo tree --locked --target "$musl" --edges normal,no-proc-macro --prefix none "$@" | cut -d' ' -f1 | sort -u; }
+tree() { cargo tree --locked --target "$musl" --edges normal,no-proc-macro --prefix none "$@"; }
+names() { tree "$@" | cut -d' ' -f1 | sort -u; }
+
+# Prints NAME@VERSION, for a package of which the lock file has several versions.
+used_by_gateway() { tree --package oncegate | sed -n "s/^$1 v\([^ ]*\).*/$1@\1/p" | sort -u; }
 
 # On x86-64, musl's `memcpy` and its relatives are slow for short data. Prints an object file with those of LLVM.
 memory_functions() {
@@ -43,11 +47,11 @@ memory_functions() {
 }
 
 build() { # the compiler's flag for the profile
-  local selected=(--package oncegate --package oncegate-yardsticks) profiled linked
+  local selected=(--package oncegate --package oncegate-yardsticks) compilers profiled linked
   linked=$(memory_functions)
   # The compilers of plugins serve no request. They get no profile, and so are built only once.
-  profiled=$(comm -23 <(names "${selected[@]}") \
-    <(names --package wasmtime-internal-cranelift --package wasmtime-internal-winch --package wit-component))
+  compilers=$(names --package=wasmtime-internal-{cranelift,winch} --package "$(used_by_gateway wit-component)")
+  profiled=$(comm -23 <(names "${selected[@]}") <(echo "$compilers"))
   RUSTC_WRAPPER=$PWD/deploy/release/rustc.sh PROFILED=${profiled//$'\n'/ } PROFILE_FLAG=$1 LINKED=$linked \
     cargo build "${for_release[@]}" --target-dir "$built" "${selected[@]}" --bins
   publish "$built" oncegate gwfloor hproxy
