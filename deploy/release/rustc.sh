@@ -5,8 +5,8 @@
 #   PROFILE_FLAG  -Cprofile-generate or -Cprofile-use=FILE
 #   LINKED        an object file for each program, or nothing
 set -eu
-# Build scripts and macros run on this machine, and have no `--target`. Probes have no output name.
-[[ " $* " == *" --target "* && "$*" == *" extra-filename="* ]] || exec "$@"
+# Build scripts and macros run on this machine, and have no `--target`. Probes have no output folder.
+[[ " $* " == *" --target "* && " $* " == *" --out-dir "* ]] || exec "$@"
 
 # The program that counts is linked without LTO, which saves minutes. That needs machine code for each crate.
 [[ " $PROFILED " == *" $CARGO_PKG_NAME "* ]] || exec "$@" -Clinker-plugin-lto=no
@@ -22,4 +22,4 @@ for word; do
   [[ $word != extra-filename=* ]] || suffix=${word#*=}
   previous=$word
 done
-echo "# env-dep:PROFILE_FLAG=$PROFILE_FLAG" >>"$folder/$CARGO_CRATE_NAME$suffix.d"
+echo "# env-dep:PROFILE_FLAG=$PROFILE_FLAG" >>"$folder/$CARGO_CRATE_NAME${suffix:-}.d"
