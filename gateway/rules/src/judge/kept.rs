@@ -131,8 +131,9 @@ impl Case<'_, '_> {
         if self.before.is_outside_of(rule) && !self.has_served(rule, |_, _| true) {
             return Some(Flaw::FurtherRequests(samples.pattern_of(self.request).to_string()));
         }
-        // A shared scope has all callers already.
+        // A table can name entries that its scope cannot have. If it has served with them, it must still start.
         let has_entries = |served: &Rule| served.fallback.as_ref().is_none_or(|it| !it.is_empty());
+        // A shared scope has all callers already.
         if has_fallback
             && rule.scope.callers != Callers::Shared
             && original.lacks_fallback()
