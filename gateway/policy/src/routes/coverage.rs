@@ -174,6 +174,11 @@ impl Coverage {
 
     /// The writes that these routes guard, and those of `after` do not.
     pub fn lost_in(&self, after: &Self) -> Vec<GuardedWrites> {
+        self.first_lost_in(&[], after)
+    }
+
+    /// Like [`Self::lost_in`], without the writes that one of the policies `between` has already forwarded.
+    pub fn first_lost_in(&self, between: &[&Self], after: &Self) -> Vec<GuardedWrites> {
         let mut all_lost = Vec::new();
         for (index, route) in self.routes.iter().enumerate().filter(|(_, route)| route.protects()) {
             let others = after.candidates(&after.table.unprotected, &route.matcher).into_iter();
@@ -197,6 +202,7 @@ impl Coverage {
                         && self.find(&sample, method) == Some(index)
                         && after.handling_by(new_route) != Handling::Guarded
                         && route.may_run_again(&sample, new_route.map(|new| &*after.routes[new]))
+                        && !between.iter().any(|other| other.forwards(&sample, method))
                         && reported.insert((method, new_route))
                     {
                         lost.entry(new_route).or_default().push(method.to_owned());
@@ -244,6 +250,11 @@ impl Coverage {
         method: &str,
     ) -> Option<usize> {
         self.route_for(host, method, path)
+    }
+
+    fn forwards(&self, request: &ExampleRequest, method: &str) -> bool {
+        let handling = self.handling_by(self.find(request, method));
+        matches!(handling, Handling::Shadow(_) | Handling::Unguarded(_))
     }
 
     fn handling_by(&self, route: Option<usize>) -> Handling<'_> {
@@ -368,8 +379,12 @@ impl RouteOutline {
             });
             samples.extend(deeper);
         }
+        let hosts: BTreeSet<_> = samples.iter().map(|(sample, _)| sample.host.clone()).collect();
         let mut add_sample = |path: String, shown: String| {
-            samples.push((ExampleRequest { host: whole.host.clone(), path, shown }, &[]));
+            for host in hosts.iter().cloned() {
+                let (path, shown) = (path.clone(), shown.clone());
+                samples.push((ExampleRequest { host, path, shown }, &[]));
+            }
         };
         if takes_variants {
             if let Some(toggled) = this_route.path.with_toggled_slash()

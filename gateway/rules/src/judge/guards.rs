@@ -35,20 +35,43 @@ pub(crate) fn removed_guards<'a>(
         if starts_again && !is_replaced {
             continue;
         }
-        for lost in policy.coverage.lost_in(after.coverage) {
-            for (handling, writes) in after.coverage.gaps_in(&lost) {
-                let is_refused = matches!(handling, Handling::Unguarded(_))
-                    && !starts_again
-                    && may_have_records(history, policy, &writes, now)
-                    && !was_given_up(history, policy, &writes, now)
-                    && !undoes_new_guard(history, after, &writes);
-                if is_refused || is_replaced {
-                    removed.push(RemovedGuard { writes, handling, is_refused });
-                }
-            }
+        let refused = if starts_again { Vec::new() } else { refused(history, policy, after, now) };
+        if refused.is_empty() && is_replaced {
+            removed.extend(with_handling(policy.coverage.lost_in(after.coverage), after, false));
         }
+        removed.extend(refused);
     }
     removed
+}
+
+/// The guards of `policy` that `after` must not remove. A request that a later policy has already forwarded, as one in
+/// shadow mode does, has been given up. The other requests of its route have not.
+fn refused<'a>(
+    history: &History,
+    policy: &ServedPolicy,
+    after: Policy<'a>,
+    now: SystemTime,
+) -> Vec<RemovedGuard<'a>> {
+    let successors: Vec<_> =
+        history.successors_of(policy, now).map(|later| &later.coverage).collect();
+    let lost = policy.coverage.first_lost_in(&successors, after.coverage);
+
+    let is_harmful = |RemovedGuard { writes, handling, .. }: &RemovedGuard<'_>| {
+        matches!(handling, Handling::Unguarded(_))
+            && may_have_records(history, policy, writes, now)
+            && !undoes_new_guard(history, after, writes)
+    };
+    with_handling(lost, after, true).filter(is_harmful).collect()
+}
+
+/// Groups the `lost` writes by what `after` does with them.
+fn with_handling(
+    lost: Vec<GuardedWrites>,
+    after: Policy<'_>,
+    is_refused: bool,
+) -> impl Iterator<Item = RemovedGuard<'_>> {
+    let gaps = lost.into_iter().flat_map(|lost| after.coverage.gaps_in(&lost));
+    gaps.map(move |(handling, writes)| RemovedGuard { writes, handling, is_refused })
 }
 
 fn may_have_records(
@@ -62,19 +85,6 @@ fn may_have_records(
         policy.routes_with(operation).filter(|route| route.own.operation == *operation);
     !history.without_records.contains(operation)
         && routes.any(|route| !policy.is_stored() || now < policy.end_of_records(route, now))
-}
-
-/// Whether a later policy has already forwarded the writes, as one in shadow mode does.
-fn was_given_up(
-    history: &History,
-    policy: &ServedPolicy,
-    writes: &GuardedWrites,
-    now: SystemTime,
-) -> bool {
-    history.successors_of(policy, now).any(|later| {
-        let gaps = later.coverage.gaps_in(writes);
-        gaps.keys().any(|handling| matches!(handling, Handling::Shadow(_) | Handling::Unguarded(_)))
-    })
 }
 
 /// Whether `after` has the routes from just before the writes got their guard.

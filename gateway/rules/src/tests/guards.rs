@@ -60,6 +60,28 @@ fn a_guard_can_go_after_shadow_mode_or_after_its_records() {
 }
 
 #[test]
+fn shadow_mode_gives_up_only_the_requests_that_it_has_forwarded() {
+    let with_match = |fields: &str, mode: &str| {
+        format!(
+            "[[route]]\noperation = 'pay'\nupstream = 'api'\nkey = ['client']\nscope = 'shared'\n\
+             mode = '{mode}'\nmatch = {{ {fields} }}\n"
+        )
+    };
+    let for_one_host = OPEN.replace("upstream", "match.host = 'shop.test'\nupstream");
+
+    for (enforced, narrower, after) in [
+        ("path = '/pay'", "path = '/pay', methods = ['POST']", OPEN),
+        ("path = '/pay', variants = true", "path = '/pay'", OPEN),
+        ("path = '/pay', variants = true", "path = '/pay'", &for_one_host),
+    ] {
+        let before = with_match(enforced, "enforce");
+        let [whole, part] = [enforced, narrower].map(|fields| with_match(fields, "shadow"));
+        assert!(is_refused(&[(&before, HOUR), (&part, 0)], after), "{narrower}, then {after}");
+        assert!(!is_refused(&[(&before, HOUR), (&whole, 0)], after), "{enforced}, then {after}");
+    }
+}
+
+#[test]
 fn a_new_guard_can_be_undone() {
     let whole = guarded(OPEN);
     assert!(!is_refused(&[(OPEN, HOUR), (&whole, 0)], OPEN));
