@@ -67,6 +67,9 @@ struct CheckResult {
 /// often than this.
 const RETRY_EVERY: Duration = Duration::from_secs(1);
 
+/// The longest time by which a timer is late in a process that is running.
+const TIMER_DELAY_MAX: Duration = Duration::from_millis(500);
+
 /// Connections to a server that passed the checks.
 #[derive(Debug)]
 struct ConnectionSet {
@@ -352,7 +355,8 @@ impl Node {
                 // A redirected call may have had too little time left to show that the server is
                 // silent.
                 let waited_enough = now - snapshot.began >= deadline.timeout / 2;
-                timed_out(deadline.timeout, waited_enough && snapshot.is_silent())
+                let is_silent = waited_enough && snapshot.is_silent() && !has_stalled(deadline.at);
+                timed_out(deadline.timeout, is_silent)
             }
         };
         if matches!(failed.error.kind(), ErrorKind::Refused | ErrorKind::Denied) {
@@ -516,6 +520,12 @@ impl<'a> SendSnapshot<'a> {
     fn is_silent(&self) -> bool {
         self.read_counter.count() == self.reads_before
     }
+}
+
+/// Whether a timeout is noticed so long after its `deadline` that this process must have stalled, as a paused virtual
+/// machine does. The reply may then be waiting unread, so the timeout does not show that the server is silent.
+fn has_stalled(deadline: Instant) -> bool {
+    deadline.elapsed() > TIMER_DELAY_MAX
 }
 
 /// The failure for a timeout. If the server was `silent`, the connections are dropped too.
@@ -821,9 +831,9 @@ impl Supervisor {
                 timeout += self.server.wait_timeout;
             }
             let reads_before = read_counter.count();
-            let rechecked =
-                tokio::time::timeout(timeout, self.recheck(&mut connection, address, &set.awaited))
-                    .await;
+            let deadline = Instant::now() + timeout;
+            let rechecking = self.recheck(&mut connection, address, &set.awaited);
+            let rechecked = timeout_at(deadline.into(), rechecking).await;
             match rechecked {
                 Ok(Ok(mut checked)) => {
                     checked.warnings.extend(found.err().map(StoreWarning::risk));
@@ -837,6 +847,7 @@ impl Supervisor {
                 Ok(Err(problem)) => return problem,
                 // The server is slow, but it still replies.
                 Err(_) if read_counter.count() != reads_before => {}
+                Err(_) if has_stalled(deadline) => {}
                 Err(_) => return no_response(address, timeout),
             }
         }
