@@ -396,10 +396,12 @@ fn excuse_of_deployment(
     }
 
     // An earlier policy knows nothing of the newer rule, and finds a request only by its own.
-    let was_recorded = history.lookups(first).iter().any(|other| {
-        Some(&other.identity) == identity.as_ref() && !has_passed_by(history, first, other)
-    });
-    if !was_recorded {
+    let written = history.lookups(first);
+    let by_its_rule = || written.iter().filter(|other| Some(&other.identity) == identity.as_ref());
+    if by_its_rule().count() > 0 && identity != guard.rule.identity(&retry.request) {
+        return Some(Exception::RolledBack);
+    }
+    if by_its_rule().all(|other| has_passed_by(history, first, other)) {
         if is_behind(history, first, later) {
             return Some(Exception::GatewayBehind);
         }
@@ -408,9 +410,6 @@ fn excuse_of_deployment(
     }
     if first.is_declined() && identity.as_ref().is_some_and(unverified::is_closed) {
         return Some(Exception::Declined);
-    }
-    if identity != guard.rule.identity(&retry.request) {
-        return Some(Exception::RolledBack);
     }
     (first.at + guard.retention <= retry.at).then_some(Exception::RolledBackRetention)
 }
