@@ -176,6 +176,10 @@ fn seeds_that_have_failed_keep_the_promises() {
         557_001_075,
         179_939_233_402_997,
         179_939_298_309_005,
+        179_940_108_901_310,
+        179_940_108_905_231,
+        179_940_108_909_623,
+        179_940_108_918_560,
     ];
     let (_, failed) = run_all(&seeds);
     assert!(failed.is_empty(), "these seeds break a promise: {failed:?}");

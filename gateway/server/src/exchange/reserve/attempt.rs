@@ -170,10 +170,9 @@ pub(crate) async fn reserve_all(
                 break;
             }
             Action::Withhold => refusal = refusal.or(Some(Err(ReserveError::Withheld))),
+            Action::Held => refusal = refusal.or(Some(refused(ReserveVerdict::Mismatch))),
             Action::Respond(verdict @ ReserveVerdict::Unknown { .. }) => {
-                // Prefer "unknown" to `Withheld`. After a refusal of its credential, a client would get a new one,
-                // and run the operation again.
-                refusal.take_if(|first| matches!(first, Err(ReserveError::Withheld)));
+                refusal.take_if(|first| is_for_anothers_record(first));
                 refusal = refusal.or(Some(refused(verdict)));
             }
             // A later record may have a response that the request can get.
@@ -195,6 +194,7 @@ pub(crate) async fn reserve_all(
                 break;
             }
             Action::Respond(verdict @ (ReserveVerdict::Mismatch | ReserveVerdict::Busy { .. })) => {
+                refusal.take_if(|first| planned.is_of_user && is_for_anothers_record(first));
                 refusal = refusal.or(Some(refused(verdict)));
                 break;
             }
@@ -228,6 +228,17 @@ pub(crate) async fn reserve_all(
     };
     attempt.release().await;
     refusal
+}
+
+/// Whether an earlier record has refused the request only because it may be another caller's. What the request's own
+/// record says is more useful: after such a refusal, a client would get a new credential or key, and run the operation
+/// again.
+fn is_for_anothers_record(refusal: &Result<ReserveOutcome, ReserveError>) -> bool {
+    matches!(
+        refusal,
+        Err(ReserveError::Withheld)
+            | Ok(ReserveOutcome::Refused { verdict: ReserveVerdict::Mismatch, .. })
+    )
 }
 
 /// Checks the overload limits first, so that nothing is reserved that cannot be executed.

@@ -29,6 +29,8 @@ pub(crate) enum Action {
     Respond(ReserveVerdict),
     /// The operation has ended, but the caller is not proved to be its owner.
     Withhold,
+    /// An account or a tenant may be holding the record. The request gets a mismatch, unless another record is its own.
+    Held,
     /// The record belongs to another request. Continue without it.
     Skip,
     /// Another request is running with a record that this one needs. It must neither wait for that response nor
@@ -118,7 +120,7 @@ pub(crate) fn judge(
         && owner::is_superseded(&record.claim.owner)
         && !written_for.is_retry(planned)
     {
-        return Action::Respond(ReserveVerdict::Mismatch);
+        return Action::Held;
     }
     // Whether an impostor may have made the record. A webhook's route has `settle` for that.
     let is_unproven = !matches!(planned.access, Access::Owner | Access::Sender);
