@@ -146,6 +146,24 @@ async fn a_slow_reply_does_not_close_the_shared_connection() {
     assert_eq!(proxy.connections(), 1);
 }
 
+/// The runtime has one thread, so to block that thread is to stall the whole store.
+#[tokio::test]
+async fn a_timeout_during_a_stall_of_this_process_does_not_close_the_connection() {
+    let server = RedisServer::start();
+    let timeout = Duration::from_millis(600);
+    let store = redis_store(RedisConfig { timeout, ..redis_config(&server) }).await;
+    let key = id(1);
+
+    server.pause();
+    let stall = async { std::thread::sleep(timeout + Duration::from_secs(1)) };
+    let (result, ()) = tokio::join!(biased; store.reserve(&key, reserve(1), None), stall);
+    let health = store.health();
+    server.resume();
+
+    assert_eq!(result.expect_err("Redis is paused").kind(), ErrorKind::TimedOut);
+    assert!(health.ready, "{health:?}");
+}
+
 #[tokio::test]
 async fn many_concurrent_reservations_all_proceed() {
     let server = RedisServer::start();
