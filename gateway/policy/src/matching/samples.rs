@@ -118,6 +118,14 @@ impl Samples {
         let mut samples = Self::default();
         samples.add_with_intersections(written, &route.matcher, &is_taken);
         samples.add_with_intersections(variants, &route.matcher, &is_taken);
+
+        // A filter can name a variant's region only with `variants`, so its other spellings need samples too.
+        let variants = samples.regions.iter().filter(|region| region.is_variant);
+        let further: Vec<_> =
+            variants.flat_map(|it| spellings(&it.pattern(true), &written_segments)).collect();
+        for Region { matcher, .. } in further {
+            samples.add(Region { matcher, is_variant: true }, &is_taken);
+        }
         samples
     }
 
