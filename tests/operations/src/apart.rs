@@ -43,7 +43,11 @@ pub(crate) fn must_be_apart(
     attempt: &Attempt,
     read: &Lookup<'_>,
 ) -> bool {
-    let [writer, reader] = [first, attempt].map(|one| &history.deployments[one.deployment]);
+    let reader = &history.deployments[attempt.deployment];
+    let has_same_policy = |writer: &Attempt| {
+        let writer = &history.deployments[writer.deployment];
+        writer.file == reader.file && writer.policy == reader.policy
+    };
     // A receipt outlives the records that say whose it is.
     let has_receipts = history.guard_of(attempt).is_some_and(|guard| guard.has_receipts);
     let is_by_receipt = matches!(attempt.outcome, Outcome::Replayed { by_receipt: true, .. })
@@ -51,11 +55,26 @@ pub(crate) fn must_be_apart(
     let has_record_expired = first.at + KEPT_FOR_RECEIPT <= attempt.at
         || first.overlaps.iter().any(|old| old.until <= attempt.at);
 
-    writer.file == reader.file
-        && writer.policy == reader.policy
+    writers_of(history, first).into_iter().all(has_same_policy)
         && !(is_by_receipt && has_record_expired)
         && !is_rejected_by_old_authenticator(history, attempt)
         && is_apart_for_writer(history, first, attempt, &read.identity)
+}
+
+/// The attempts for which the records of `attempt` may say that they were written. A retry that takes a record over
+/// labels all its records as the first attempt did.
+pub(crate) fn writers_of<'a>(history: &'a History, attempt: &'a Attempt) -> [&'a Attempt; 2] {
+    match attempt.outcome {
+        Outcome::Replayed { execution, by_receipt: true } => {
+            [attempt, &history.attempts[execution]]
+        }
+        Outcome::Replayed { .. }
+        | Outcome::Ran { .. }
+        | Outcome::Mismatch
+        | Outcome::Held
+        | Outcome::Withheld
+        | Outcome::Refused => [attempt; 2],
+    }
 }
 
 /// Whether a caller of the route's `scope_fallback` has a further credential that an old authenticator rejects. The

@@ -1,6 +1,6 @@
 //! The second promise: a new operation is not mistaken for a retry.
 
-use crate::apart::{is_apart_for_writer, must_be_apart, own_identity};
+use crate::apart::{is_apart_for_writer, must_be_apart, own_identity, writers_of};
 use crate::exception::Exception;
 use crate::history::{Attempt, Deployment, History, Lookup, Outcome};
 use crate::request::{Endpoint, Request, restricted};
@@ -98,16 +98,7 @@ fn is_occupied(history: &History, first: &Attempt, attempt: &Attempt) -> bool {
     if own.is_none() && is_anothers && may_share_record(history, first, attempt) {
         return true;
     }
-    // A retry that takes a record over labels all its records as the first attempt did.
-    let writers = match first.outcome {
-        Outcome::Replayed { execution, by_receipt: true } => [first, &history.attempts[execution]],
-        Outcome::Replayed { .. }
-        | Outcome::Ran { .. }
-        | Outcome::Mismatch
-        | Outcome::Held
-        | Outcome::Withheld
-        | Outcome::Refused => [first; 2],
-    };
+    let writers = writers_of(history, first);
     history.lookups(attempt).iter().any(|read| {
         let is_held = |written: &Lookup<'_>| {
             written.identity == read.identity
