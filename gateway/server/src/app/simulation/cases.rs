@@ -588,6 +588,19 @@ fn a_revoked_credential_does_not_run_again_as_the_user_of_an_old_rule() {
 }
 
 #[test]
+fn a_revoked_credential_does_not_run_again_after_its_route_got_an_optional_scope() {
+    case(async |world| {
+        let with_key = |source| guard(&[source], Scope::Members, &[Credential::ApiKey]);
+        let shop = Some("east");
+        world.serve(with_key(KeySource::KeyHeader)).await;
+        world.expect_execution(Request { shop, ..REQUEST }).await;
+
+        world.serve(with_key(KeySource::KeyHeaderForShop)).await;
+        assert_eq!(world.attempt(Request { shop, ..REVOKED }).await, Outcome::Refused);
+    });
+}
+
+#[test]
 fn a_retry_that_takes_over_leaves_no_record_of_its_execution_unknown() {
     let of_guests = [Credential::Authorization, Credential::Cart];
     let with_second_record = [
