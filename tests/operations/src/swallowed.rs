@@ -222,8 +222,11 @@ fn held_for_earlier_version<'a>(
     let held = |earlier: &Lookup<'a>| {
         let identity = earlier.rule.identity(&first.request);
         let identity = identity.or_else(|| earlier.rule.identity_of_machine(&first.request))?;
+        // The guests of a machine have a record in common, whatever rules there were before.
+        let is_of_all_guests = matches!(identity.caller, Caller::Machine { guest: None, .. });
         let later = written.iter().find(|later| {
-            later.rule.repeats(earlier.rule)
+            (later.rule.repeats(earlier.rule)
+                || (is_of_all_guests && later.identity.shop == identity.shop))
                 && later.identity != identity
                 && without_details(&later.identity) == without_details(&identity)
         })?;
