@@ -5,6 +5,7 @@ use crate::Seconds;
 use crate::history::{Attempt, History, Lookup, OldRule, Outcome};
 use crate::request::Request;
 use crate::rule::{Identity, Key};
+use crate::unverified::is_closed;
 
 /// During an overlap, a record is kept for the sake of its receipt for at most this time.
 const KEPT_FOR_RECEIPT: Seconds = 30 * 24 * 60 * 60;
@@ -54,9 +55,11 @@ pub(crate) fn must_be_apart(
         || (has_receipts && attempt.outcome == Outcome::Mismatch);
     let has_record_expired = first.at + KEPT_FOR_RECEIPT <= attempt.at
         || first.overlaps.iter().any(|old| old.until <= attempt.at);
+    // After a 4xx, a retry removes a closed record.
+    let may_be_gone = has_record_expired || (first.is_declined() && is_closed(&read.identity));
 
     writers_of(history, first).into_iter().all(has_same_policy)
-        && !(is_by_receipt && has_record_expired)
+        && !(is_by_receipt && may_be_gone)
         && !is_rejected_by_old_authenticator(history, attempt)
         && is_apart_for_writer(history, first, attempt, &read.identity)
 }
