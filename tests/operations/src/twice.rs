@@ -336,7 +336,8 @@ fn excuse_of_old_rule(
     retry: &Attempt,
 ) -> Option<Exception> {
     let old = lookup.rule;
-    let originals = history.originals_in_any_spelling(old, first);
+    let mut originals = history.originals_in_any_spelling(old, first);
+    originals.retain(|original| original.rule.key(&first.request).is_some());
     // A rule that has never had the request applies as its table is written.
     let written = || first.overlaps.iter().find(|table| table.rule == *old)?.retention;
     let original = originals.iter().map(|original| original.retention).min().or_else(written);
