@@ -283,7 +283,7 @@ struct Attempt<'a> {
     label: Label,
     /// One for each record that was taken over.
     takeovers: Vec<Takeover>,
-    /// The longest retention among those of them that the route's own rule gives.
+    /// The longest retention among those of them that [have the route's promise](Self::has_promise).
     promised_retention: Duration,
     /// Whether the records show that their request may be sent again with its receipt.
     is_resendable: bool,
@@ -332,12 +332,18 @@ impl<'a> Attempt<'a> {
     }
 
     /// The route's retention may have been shortened since the attempt that this one takes over. That attempt's promise
-    /// holds for each record that the route's own rule gives, such as that of a JWT's subject.
+    /// still holds.
     fn retention_of(&self, planned: &PlannedRecord) -> Duration {
-        match planned.role {
-            Role::Own | Role::Auxiliary => planned.retention.max(self.promised_retention),
-            Role::Old => planned.retention,
+        match self.has_promise(planned) {
+            true => planned.retention.max(self.promised_retention),
+            false => planned.retention,
         }
+    }
+
+    /// Whether the retention in a label is meant for this record. It is for each record that the route's own rule gives,
+    /// such as that of a JWT's subject. It is for an old rule's record if the request has no better one.
+    fn has_promise(&self, planned: &PlannedRecord) -> bool {
+        planned.role != Role::Old || planned.identity == self.keyed.plan.primary.identity
     }
 
     /// The owner token for one record of the plan. A record can have its own mark.
@@ -581,7 +587,7 @@ impl<'a> Attempt<'a> {
         // A release would forget the earlier execution. Without a permit, the record's lease just ends.
         self.to_release.retain(|(other, _)| *other != identity);
         if matches!(verdict, Ok(ReserveVerdict::Proceed { .. })) {
-            if planned.role != Role::Old {
+            if self.has_promise(planned) {
                 self.promised_retention = self.promised_retention.max(takeover.retention);
             }
             self.takeovers.push(takeover);
