@@ -245,8 +245,7 @@ impl Rule {
     }
 
     pub(crate) fn derives_keys(&self) -> bool {
-        let sent = [KeySource::KeyHeader, KeySource::KeyHeaderForShop, KeySource::OrderHeader];
-        self.keys.iter().any(|source| !sent.contains(source))
+        self.keys.iter().any(|source| !source.is_sent())
     }
 
     /// Whether this old rule may give one identity to requests that `new` tells apart.
@@ -302,6 +301,11 @@ impl Scope {
 }
 
 impl KeySource {
+    /// Whether it takes the key that the client has sent.
+    pub(crate) fn is_sent(self) -> bool {
+        matches!(self, Self::KeyHeader | Self::KeyHeaderForShop | Self::OrderHeader)
+    }
+
     /// Whether it is the same as `earlier`, except that it may have got an `optional_scope`.
     fn extends(self, earlier: Self) -> bool {
         self == earlier || (self, earlier) == (Self::KeyHeaderForShop, Self::KeyHeader)
