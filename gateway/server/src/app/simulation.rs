@@ -183,6 +183,7 @@ fn seeds_that_have_failed_keep_the_promises() {
         179_940_304_402_282,
         179_940_406_605_499,
         179_940_644_109_091,
+        179_940_707_905_955,
     ];
     let (_, failed) = run_all(&seeds);
     assert!(failed.is_empty(), "these seeds break a promise: {failed:?}");

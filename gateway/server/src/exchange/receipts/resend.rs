@@ -57,7 +57,9 @@ impl Resends {
                 Some(Confirmation::Confirmed) => return Ok(Some(sent)),
                 Some(Confirmation::OtherRequest) => {
                     // The receipt of the other request has kept every attempt of this one from running.
-                    permit.set_doubt(None);
+                    if !has_record_of_other_request(keyed, permit) {
+                        permit.set_doubt(None);
+                    }
                     return Err(Problem::KeyReused);
                 }
                 Some(Confirmation::EarlierAttempt) => {
@@ -147,6 +149,16 @@ impl Resends {
         gateway.drain_began.run_until_cancelled(tokio::time::sleep(pause)).await.is_some()
             && gateway.fleet.receipts.share().await.is_ok()
     }
+}
+
+/// Whether the request has taken over a record with another fingerprint, such as that of its path with a trailing
+/// slash. The upstream's receipt may then be that of this record's execution, so the record must stay.
+fn has_record_of_other_request(keyed: &Keyed, permit: &Dispatched) -> bool {
+    let mut records = permit.reservation().records.iter();
+    records.any(|held| {
+        let mut planned = keyed.plan.in_order();
+        planned.any(|own| own.identity == held.identity && own.fingerprint != held.fingerprint)
+    })
 }
 
 /// Whether a request must run although the upstream has its key's receipt from another execution.
