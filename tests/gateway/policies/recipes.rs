@@ -74,24 +74,31 @@ fn a_recipe_takes_no_further_requests_from_one_around_it() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_record_of_an_account_is_found_after_the_recipe_has_learnt_of_accounts() {
-    let (upstream, directory) =
-        (Upstream::start().await, tempfile::tempdir().expect("a directory"));
-    let (directory, file) = (directory.path(), directory.path().join("oncegate.toml"));
-    let line = format!("init --force --upstream {} --api anthropic", upstream.url());
-    oncegate_in(directory, &line);
-    let today = fs::read_to_string(&file).expect("a policy");
-    let earlier =
-        today.replace("optional_scope", "# optional_scope").replace("/v1/{*rest}", "/v1/messages");
-    fs::write(&file, earlier).expect("written");
-    let call = Request::post("/v1/messages").header("Authorization", "Bearer t").key("a");
-    let call = call.header("Anthropic-Workspace-Id", "one").json("{}");
-    let gateway = start(directory).await;
-    let first = gateway.send(call.clone()).await;
-    gateway.terminate().await;
+    // Only the second recipe has a `scope_fallback`.
+    for (api, account, needs_overlap) in
+        [("openai", "OpenAI-Project", false), ("anthropic", "Anthropic-Workspace-Id", true)]
+    {
+        let (upstream, directory) =
+            (Upstream::start().await, tempfile::tempdir().expect("a directory"));
+        let (directory, file) = (directory.path(), directory.path().join("oncegate.toml"));
+        let line = format!("init --force --upstream {} --api {api}", upstream.url());
+        oncegate_in(directory, &line);
+        let today = fs::read_to_string(&file).expect("a policy");
+        let earlier = today
+            .replace("optional_scope", "# optional_scope")
+            .replace("/v1/{*rest}", "/v1/messages");
+        fs::write(&file, earlier).expect("written");
+        let call = Request::post("/v1/messages").header("Authorization", "Bearer t").key("a");
+        let call = call.header(account, "one").json("{}");
+        let gateway = start(directory).await;
+        let first = gateway.send(call.clone()).await;
+        gateway.terminate().await;
 
-    assert_eq!(oncegate_in(directory, &line).err, "");
-    assert_eq!(fs::read_to_string(&file).expect("a policy"), today, "it needs no overlap");
-    start(directory).await.send(call).await.is_replay_of(first.is_fresh(201));
+        assert_eq!(oncegate_in(directory, &line).err, "");
+        let written = fs::read_to_string(&file).expect("a policy");
+        assert_eq!(written.contains("until = "), needs_overlap, "{written}");
+        start(directory).await.send(call).await.is_replay_of(first.is_fresh(201));
+    }
 }
 
 #[test]
