@@ -73,8 +73,8 @@ impl RulePlugins {
         let mut extended = now.without_last_header_keys();
         // On a route with receipts, a first `optional_scope` needs an overlap. A receipt in the upstream outlives
         // its record, and only an overlap makes the gateway send the earlier receipt.
-        // So it does with `scope_fallback`: a credential's record may be marked as a user's, and a request for an
-        // account would take that for the mark of another account.
+        // A route with `scope_fallback` needs one too. A credential's record may be marked as a user's, and a request
+        // for an account would take that for the mark of another account.
         if !guard.receipts && guard.fallback_sources().is_empty() {
             extended.extend(self.without_optional_scope());
         }

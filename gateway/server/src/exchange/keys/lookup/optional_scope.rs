@@ -1,5 +1,5 @@
-//! Finds the records from before a plugin got its `optional_scope`, so that adding that setting needs no overlap
-//! (a period in which the policy keeps the old key settings).
+//! Finds the records from before a plugin got its `optional_scope`, so that adding that setting usually needs no
+//! overlap (a period in which the policy keeps the old key settings).
 //!
 //! The setting adds an optional value, such as an account, to the scope.
 //!
