@@ -2,10 +2,12 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use oncegate_test_support::issuer::{AUDIENCE, ISSUER, Issuer};
 use oncegate_test_support::upstream::End;
 use oncegate_test_support::wait::until;
 use oncegate_test_support::world::{KEY, payment};
 use oncegate_test_support::{Gateway, Policy, Reply, Request, StoreKind, Upstream, World, case};
+use serde_json::json;
 
 use super::probe::{
     CONTROL, SUCCEEDED, lose_a_response, policy, probe_count, respond_to_probes, route, runs,
@@ -184,5 +186,61 @@ async fn a_probe_without_the_caller_completes_only_a_key_that_looks_random() {
         gateway.send(request()).await.is_ambiguous_failure();
         assert_eq!(gateway.send(request()).await.outcome(), Some(outcome), "{probe} {key}");
         assert_eq!(probe_count(gateway, "no-scope").await, u64::from(outcome == "unknown"));
+    }
+}
+
+/// Loses the response to `request`, and returns the outcome of its retry. The upstream finds every key.
+async fn outcome_after_probe(world: &World, request: Request) -> Option<String> {
+    respond_to_probes(&world.upstream, |_| Reply::status(200).json(SUCCEEDED));
+    world.upstream.next(Reply::nothing(End::Reset));
+    world.gateway.send(request.clone()).await.is_ambiguous_failure();
+    world.gateway.send(request).await.outcome().map(str::to_owned)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_probe_completes_the_key_of_a_tenant_or_a_guest_only_if_it_looks_random() {
+    let issuer = Issuer::new("a");
+    let keys = issuer.key_set_file();
+    let authenticator = format!(
+        "[auth.users.jwt]\nkeys = {:?}\nissuer = {ISSUER:?}\naudience = {AUDIENCE:?}\nalgorithms = [\"ES256\"]\n",
+        keys.path()
+    );
+    let route = route("path = \"/{scope}/{key}\"")
+        .set("scope", "{ auth = \"users\" }")
+        .set("scope_fallback", r#"["Authorization", "cookie:cart"]"#);
+    let policy = |upstream: &Upstream| Policy::with(upstream).section(&authenticator).route(route);
+    let world = World::start(StoreKind::Embedded, policy).await;
+
+    for (claims, key, outcome) in [
+        (json!({}), "order-1", "replayed"),
+        (json!({ "org_id": "acme" }), "order-2", "unknown"),
+        (json!({ "org_id": "acme" }), KEY, "replayed"),
+        (json!({ "sub": null, "client_id": "storefront" }), "order-3", "unknown"),
+    ] {
+        let token = issuer.token_with("ana", claims.clone());
+        let request = payment(key)
+            .header("Authorization", format!("Bearer {token}"))
+            .header("Cookie", "cart=7");
+        let found = outcome_after_probe(&world, request).await;
+        assert_eq!(found.as_deref(), Some(outcome), "{claims} {key}");
+    }
+    assert_eq!(probe_count(&world.gateway, "no-scope").await, 2);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_probe_completes_the_key_of_an_account_only_if_it_looks_random() {
+    let policy = |upstream: &Upstream| {
+        let config = r#"{ optional_scope = ["header:Account"] }"#;
+        let plugins = Policy::with(upstream).plugin("by-account", "builtin:header-key", config);
+        plugins.route(route("").set("key", r#"["by-account"]"#))
+    };
+    let world = World::start(StoreKind::Embedded, policy).await;
+
+    for (request, outcome) in [
+        (payment("order-1"), "replayed"),
+        (payment("order-2").header("Account", "acme"), "unknown"),
+        (payment(KEY).header("Account", "acme"), "replayed"),
+    ] {
+        assert_eq!(outcome_after_probe(&world, request).await.as_deref(), Some(outcome));
     }
 }

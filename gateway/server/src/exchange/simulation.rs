@@ -604,6 +604,7 @@ impl Fixture {
             is_of_all_guests: false,
             is_of_user: false,
             is_of_account: false,
+            has_tenant_or_guest: false,
             has_optional_scope: false,
             scope: [0; 16],
             retention: Duration::from_secs(24 * 3600),

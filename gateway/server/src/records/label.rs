@@ -27,6 +27,8 @@ const VERSION: u8 = 1;
 const HAS_SERIAL: u8 = 2;
 /// The flag of a label that has a provenance.
 const HAS_PROVENANCE: u8 = 4;
+/// The flag of [`Label::shares_scope`].
+const SHARES_SCOPE: u8 = 8;
 /// Stands in for the kind before a provenance. Release 0.8.0 reads whatever follows the serial as the kind.
 const NO_KIND: KindDigest = [0; 8];
 /// A longer method and path are cut, and end with `...`.
@@ -59,6 +61,9 @@ pub(crate) struct Label {
     pub(crate) caller: ScopeDigest,
     /// Whether the upstream got the key. If not, its absence from the upstream's files says nothing.
     pub(crate) is_forwarded: bool,
+    /// Whether other callers have the same value of the route's scope: other tenants of a user, guests of a machine,
+    /// or accounts of an `optional_scope`. Releases up to 0.8.0 neither write nor read it.
+    pub(crate) shares_scope: bool,
     /// For how long the record is kept once its outcome is known. In whole seconds, rounded up.
     pub(crate) retention: Duration,
     /// Stored only until the outcome is known. Releases up to 0.4.0 ignore it.
@@ -162,7 +167,8 @@ impl Label {
         let seconds = u32::try_from(self.retention.as_millis().div_ceil(1000)).unwrap_or(u32::MAX);
         let flags = u8::from(self.is_forwarded)
             | self.serial.map_or(0, |_| HAS_SERIAL)
-            | self.provenance.map_or(0, |_| HAS_PROVENANCE);
+            | self.provenance.map_or(0, |_| HAS_PROVENANCE)
+            | if self.shares_scope { SHARES_SCOPE } else { 0 };
         let head = [VERSION, flags];
         let serial = self.serial.as_slice().as_flattened();
         let kind = self.kind.or(self.provenance.map(|_| NO_KIND));
@@ -210,6 +216,7 @@ impl Label {
             key: *key,
             caller: *caller,
             is_forwarded: flags & 1 == 1,
+            shares_scope: flags & SHARES_SCOPE != 0,
             retention: Duration::from_secs(u32::from_be_bytes(*seconds).into()),
             serial,
             kind: kind.copied().filter(|kind| !has_provenance || *kind != NO_KIND),
@@ -266,6 +273,7 @@ mod tests {
             key: [1; 16],
             caller: [2; 16],
             is_forwarded: true,
+            shares_scope: false,
             retention,
             serial: None,
             kind: None,
@@ -283,6 +291,9 @@ mod tests {
         let stored = label(Some(kept)).to_stored();
         let expected = format!("0101{}{}00000102", "01".repeat(16), "02".repeat(16));
         assert_eq!(hex(&stored.digests), expected);
+        let of_tenant = Label { shares_scope: true, ..label(None) };
+        assert_eq!(hex(&of_tenant.digests()), format!("0109{}", &expected[4..]));
+        assert_eq!(Label::parse(&of_tenant.digests(), &[]), Some(of_tenant));
         let with_kind = Label { kind: Some([3; 8]), ..label(None) };
         let with_serial = Label { serial: Some([4; 16]), ..with_kind.clone() };
         let longer = format!("0103{}{}{}", &expected[4..], "04".repeat(16), "03".repeat(8));

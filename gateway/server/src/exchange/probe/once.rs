@@ -144,12 +144,12 @@ pub(super) async fn probe_once(
     }
     let found = match meaning {
         Meaning::Definite(Resolution::Done(_) | Resolution::DoneNotKept { .. })
-            if query.may_find_other_caller(probe) =>
+            if query.may_find_other_caller(probe, label.as_ref()) =>
         {
             tracing::warn!(
                 identity = subject.identity.short(),
                 operation = %context.operation(),
-                "the probe has found the key, but it has no {{scope}}, and another caller may have chosen the same key; the outcome stays unknown until you add {{scope}} to the probe, or resolve the key"
+                "the probe has found the key, but another caller, tenant or account may have chosen the same key, so the outcome stays unknown; resolve the key, and add {{scope}} to the probe if it lacks that"
             );
             Err(Inconclusive::NoScope)
         }

@@ -24,7 +24,7 @@ use crate::exchange::forward::{quoted, response_reader};
 use crate::exchange::request::context::Context;
 use crate::exchange::request::protocol::response_of;
 use crate::exchange::response::stored_response::to_stored;
-use crate::records::label::KeptKey;
+use crate::records::label::{KeptKey, Label};
 use crate::telemetry::recording::ProbeCapture;
 
 /// The key and scope that are probed. They stay in memory, and are sent only to the upstream.
@@ -153,16 +153,18 @@ impl<'a> Prober<'a> {
 
 impl ProbeQuery {
     /// Whether the upstream may report on another caller's request: the probe does not name the caller, and two
-    /// callers may choose this key.
-    pub(crate) fn may_find_other_caller(&self, probe: &Probe) -> bool {
-        let names_caller = probe.headers.iter().any(|header| header.value.names_scope())
+    /// callers may choose this key. `label` is that of the record.
+    pub(crate) fn may_find_other_caller(&self, probe: &Probe, label: Option<&Label>) -> bool {
+        let sends_scope = probe.headers.iter().any(|header| header.value.names_scope())
             || match &probe.asking {
                 ProbeSource::Route(rules) => rules.path.names_scope(),
                 ProbeSource::Plugin(_) => self.plugin_gets_scope(),
             };
-        !names_caller
-            && !matches!(self.context.guard().scope, ScopeSource::Shared)
-            && !is_random(self.asked.key.expose().as_bytes())
+        let is_shared_route = matches!(self.context.guard().scope, ScopeSource::Shared);
+        let shares_scope = label.is_some_and(|label| label.shares_scope);
+
+        let names_caller = (sends_scope || is_shared_route) && !shares_scope;
+        !names_caller && !is_random(self.asked.key.expose().as_bytes())
     }
 
     fn plugin_gets_scope(&self) -> bool {

@@ -44,6 +44,7 @@ fn planned(identity: Identity) -> PlannedRecord {
         is_of_all_guests: false,
         is_of_user: false,
         is_of_account: false,
+        has_tenant_or_guest: false,
         has_optional_scope: false,
         scope: [0; 16],
         retention: RETENTION,

@@ -92,6 +92,8 @@ pub(crate) struct Derivation {
     pub(crate) basis: ScopeBasis,
     /// Whether all credentials of the scope are [placeholders](super::placeholder).
     pub(crate) is_placeholder: bool,
+    /// Whether the identity has a tenant or a guest.
+    pub(crate) has_tenant_or_guest: bool,
     /// Whether the scope has a token that looks like a JWT.
     pub(crate) may_have_jwt: bool,
     /// The client sent a key in the format of a derived key. It gets a separate identity.
@@ -178,6 +180,7 @@ pub(crate) fn derivation_of(
         scope: caller_digest,
         basis: scope.basis,
         is_placeholder: scope.is_placeholder,
+        has_tenant_or_guest: !output.tenant.is_empty() || guest.is_some(),
         may_have_jwt: scope.may_have_jwt,
         imitates_derived,
         differs_with_whole_credential: scope.differs_with_whole_credential

@@ -537,6 +537,7 @@ fn candidate(
         is_of_all_guests: false,
         is_of_user: output.view.principal.is_some(),
         is_of_account: optional_scope::count_of_parts(context, *rule, output) > 0,
+        has_tenant_or_guest: derivation.has_tenant_or_guest,
         has_optional_scope: rule.old.is_some()
             && optional_scope::is_set(context, rule.plugins, output),
     };

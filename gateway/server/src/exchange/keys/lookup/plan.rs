@@ -136,6 +136,8 @@ pub(crate) struct PlannedRecord {
     pub(crate) is_of_user: bool,
     /// Whether its scope has a value of `optional_scope`.
     pub(crate) is_of_account: bool,
+    /// Whether its identity has a tenant, or a guest of a machine.
+    pub(crate) has_tenant_or_guest: bool,
     /// Whether an old rule gives it, whose plugin has an `optional_scope`.
     pub(crate) has_optional_scope: bool,
 }

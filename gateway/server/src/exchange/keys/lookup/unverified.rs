@@ -299,6 +299,7 @@ fn closed(
         is_of_all_guests: false,
         is_of_user: false,
         is_of_account: false,
+        has_tenant_or_guest: false,
         has_optional_scope: false,
     }
 }
