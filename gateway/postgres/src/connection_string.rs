@@ -64,6 +64,8 @@ impl fmt::Display for Server {
 pub struct TlsParameters {
     /// `sslmode`
     pub mode: TlsMode,
+    /// Whether the connection string has `sslmode`. Otherwise `mode` is a default.
+    pub(crate) names_mode: bool,
     /// `sslrootcert`, unless that is `system`.
     pub ca_file: Option<PathBuf>,
     pub(crate) crl_file: Option<PathBuf>,
@@ -265,7 +267,8 @@ fn tls(parameters: &mut Parameters) -> Result<TlsParameters, String> {
     // `|` instead of `||`, so that both parameters are removed.
     let is_required = parameters.take("ssl").is_some_and(|value| value == "true")
         | parameters.take("requiressl").is_some_and(|value| value == "1");
-    let mode = match parameters.take("sslmode").as_deref() {
+    let named_mode = parameters.take("sslmode");
+    let mode = match named_mode.as_deref() {
         None if is_system => TlsMode::VerifyFull,
         None if is_required => TlsMode::Require,
         None | Some("prefer") => TlsMode::Prefer,
@@ -285,6 +288,7 @@ fn tls(parameters: &mut Parameters) -> Result<TlsParameters, String> {
     let version_min = parameters.take("ssl_min_protocol_version");
     Ok(TlsParameters {
         mode,
+        names_mode: named_mode.is_some(),
         ca_file: ca.filter(|_| !is_system).map(PathBuf::from),
         crl_file: parameters.take("sslcrl").map(PathBuf::from),
         certificate_file: parameters.take("sslcert").map(PathBuf::from),

@@ -67,6 +67,11 @@ impl Database {
         let tls = &mut connection.tls;
         let has_own_ca = tls.ca_file.is_some();
         tls.ca_file = tls.ca_file.take().or(fields.ca_file);
+        // libpq's default falls back to plain text, which nobody who names a CA expects.
+        if tls.ca_file.is_some() && tls.mode == TlsMode::Prefer && !tls.names_mode {
+            tls.mode = TlsMode::Require;
+        }
+
         let verification = match tls.mode {
             // These fall back to plain text, so a check would protect nothing.
             TlsMode::Disable | TlsMode::Allow | TlsMode::Prefer => Verification::Nothing,

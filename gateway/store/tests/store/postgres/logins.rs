@@ -63,9 +63,12 @@ async fn the_store_works_behind_a_pooler_in_transaction_mode() {
 }
 
 #[tokio::test]
-async fn a_ca_that_checks_nothing_draws_a_warning() {
+async fn a_ca_requires_tls_unless_sslmode_allows_plain_text() {
     let (server, certificates) = (Postgres::with_settings(&[]), Certificates::new());
-    let fields = DatabaseFields { ca_file: Some(certificates.files().ca.clone()), ..fields() };
-    let store = open(config_with(&server.url("postgres"), fields)).await;
+    let with_ca = || DatabaseFields { ca_file: Some(certificates.files().ca.clone()), ..fields() };
+    let why = problem(config_with(&server.url("postgres"), with_ca())).await;
+    assert!(why.contains("does not support TLS"), "{why}");
+
+    let store = open(config_with(&server.url("postgres?sslmode=prefer"), with_ca())).await;
     until_warned(&store, "put `sslmode=verify-full` into `store.url`").await;
 }

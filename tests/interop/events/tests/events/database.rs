@@ -74,6 +74,9 @@ async fn each_tls_mode_checks_what_it_promises() {
         format!("sslmode=verify-full&sslrootcert={ours}&host=db.example&hostaddr=127.0.0.1");
     for (query, more, code, part) in [
         ("", "", 0, FITS),
+        ("", &ca_file, 1, "not valid for name"),
+        (&format!("sslrootcert={ours}"), "", 0, FITS),
+        (&format!("sslrootcert={other}"), "", 1, "UnknownIssuer"),
         ("sslmode=allow", "", 0, FITS),
         ("sslmode=disable", "", 1, "no encryption"),
         ("sslmode=require", "", 1, "invalid peer certificate"),
