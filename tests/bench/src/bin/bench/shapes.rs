@@ -54,6 +54,11 @@ fn post(gateway: &Process, key: &str, media_type: &str, body: &[u8]) -> Result<(
     stream.write_all(body)?;
     let mut status = String::new();
     BufReader::new(stream).read_line(&mut status)?;
-    ensure!(status.starts_with("HTTP/1.1 200"), "expected 200, and got {status}");
+    // A form with too many fields is refused, but it has been read by then.
+    let is_refused_form = media_type != "application/json" && status.starts_with("HTTP/1.1 413");
+    ensure!(
+        status.starts_with("HTTP/1.1 200") || is_refused_form,
+        "expected 200, and got {status}"
+    );
     Ok(())
 }
