@@ -4,14 +4,17 @@ mod cli;
 mod panics;
 
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::Parser;
 use mimalloc::MiMalloc;
 
 /// The static build would otherwise use musl's allocator, which has one lock for all threads.
-/// mimalloc also returns the memory of closed connections to the system.
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
+
+/// For how long the process keeps memory that it has freed.
+const FREED_MEMORY_KEPT_FOR: Duration = Duration::from_secs(1);
 
 fn main() -> ExitCode {
     let arguments = cli::Arguments::parse();
@@ -27,9 +30,23 @@ fn main() -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    let code = runtime.block_on(cli::run(arguments));
+    let code = runtime.block_on(async {
+        tokio::select! {
+            code = cli::run(arguments) => code,
+            never = return_freed_memory() => never,
+        }
+    });
     // Do not wait for blocking tasks, such as a compilation that timed out or a comparison of
     // policies. Nothing needs their results.
     runtime.shutdown_background();
     code
+}
+
+/// By itself, mimalloc keeps freed memory for four seconds, and then until the process frees more. So a gateway that
+/// is idle after a peak would keep all of it. This runs on the main thread, which serves no request.
+async fn return_freed_memory() -> ! {
+    loop {
+        tokio::time::sleep(FREED_MEMORY_KEPT_FOR).await;
+        mimalloc::collect(true);
+    }
 }

@@ -8,6 +8,7 @@ mod expect_continue;
 mod half_close;
 mod heads;
 mod lenient;
+mod memory;
 mod open_files;
 mod overload;
 mod setup_failures;
