@@ -228,7 +228,7 @@ async fn a_probe_completes_the_key_of_a_tenant_or_a_guest_only_if_it_looks_rando
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_probe_completes_the_key_of_an_account_only_if_it_looks_random() {
+async fn with_an_optional_scope_a_probe_completes_only_a_key_that_looks_random() {
     let policy = |upstream: &Upstream| {
         let config = r#"{ optional_scope = ["header:Account"] }"#;
         let plugins = Policy::with(upstream).plugin("by-account", "builtin:header-key", config);
@@ -237,10 +237,38 @@ async fn a_probe_completes_the_key_of_an_account_only_if_it_looks_random() {
     let world = World::start(StoreKind::Embedded, policy).await;
 
     for (request, outcome) in [
-        (payment("order-1"), "replayed"),
+        (payment("order-1"), "unknown"),
+        (payment(KEY), "replayed"),
         (payment("order-2").header("Account", "acme"), "unknown"),
         (payment(KEY).header("Account", "acme"), "replayed"),
     ] {
         assert_eq!(outcome_after_probe(&world, request).await.as_deref(), Some(outcome));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_retry_route_does_not_run_a_key_again_that_a_probe_has_found_for_any_caller() {
+    // Within the long pause, a later retry sends no probe. After the short one, its probe is inconclusive.
+    for (pause, settle, later_probes) in [("1m", "{}", 0), ("10ms", "{ release = [409] }", 1)] {
+        let route = route(&format!("pause = {pause:?}")).scope_header("X-Account");
+        let route = route.set("settle", settle).set("on_unknown", "\"retry\"");
+        let world = World::start(StoreKind::Embedded, |it| Policy::with(it).route(route)).await;
+        let World { gateway, upstream, .. } = &world;
+        let request = |key| payment(key).header("X-Account", "bob");
+
+        let outcome = outcome_after_probe(&world, request("order-1")).await;
+        assert_eq!(outcome.as_deref(), Some("unknown"), "{pause}");
+        respond_to_probes(upstream, |_| Reply::status(503));
+        until("the later probes", async || {
+            gateway.send(request("order-1")).await.is_unknown();
+            (probe_count(gateway, "no-rule").await == later_probes).then_some(())
+        })
+        .await;
+        assert_eq!(runs(upstream), 1, "{pause}");
+
+        // No probe has found this key.
+        upstream.next(Reply::nothing(End::Reset));
+        gateway.send(request("order-2")).await.is_ambiguous_failure();
+        gateway.send(request("order-2")).await.is_fresh(201);
     }
 }

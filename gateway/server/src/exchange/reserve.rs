@@ -62,14 +62,17 @@ pub(crate) async fn reserve(mut keyed: Box<Keyed>) -> Result<Decided, Exit> {
     // runs. So first ask without replacing, and ask again if the record is unknown.
     let must_detect_unknown =
         on_unknown == OnUnknown::Retry && listed_status(&guard.settle, STILL_RUNNING).is_none();
-    let first_on_unknown = if must_detect_unknown { OnUnknown::Hold } else { on_unknown };
+    // A probe must also come before the record is replaced.
+    let asks_twice =
+        must_detect_unknown || (on_unknown == OnUnknown::Retry && guard.probe.is_some());
+    let first_on_unknown = if asks_twice { OnUnknown::Hold } else { on_unknown };
     let mut result = match &guard.probe {
         None => reserve_unless_in_flight(&keyed, first_on_unknown).await,
-        Some(_) => Box::pin(reserve_or_probe(&keyed, first_on_unknown)).await,
+        Some(_) => Box::pin(reserve_or_probe(&keyed)).await,
     };
-    if must_detect_unknown && result.as_ref().is_ok_and(|outcome| outcome.unknown().is_some()) {
+    if asks_twice && result.as_ref().is_ok_and(|outcome| may_run_again(&keyed, outcome)) {
         result = Box::pin(reserve_unless_in_flight(&keyed, on_unknown)).await;
-        if let Ok(ReserveOutcome::Granted(permit)) = &mut result {
+        if must_detect_unknown && let Ok(ReserveOutcome::Granted(permit)) = &mut result {
             permit.follow_unknown();
         }
     }
@@ -125,10 +128,7 @@ async fn reserve_unless_in_flight(
 
 /// For routes with a probe. If the record is *unknown*, the upstream is probed before the client gets
 /// that response, and before a `retry` route executes the operation again.
-async fn reserve_or_probe(
-    keyed: &Keyed,
-    on_unknown: OnUnknown,
-) -> Result<ReserveOutcome, ReserveError> {
+async fn reserve_or_probe(keyed: &Keyed) -> Result<ReserveOutcome, ReserveError> {
     // One probe for the record that is there, and one for a record that has replaced it.
     const PROBES_MAX: usize = 2;
     let mut outcome = reserve_unless_in_flight(keyed, OnUnknown::Hold).await?;
@@ -145,12 +145,14 @@ async fn reserve_or_probe(
         }
         outcome = reserve_unless_in_flight(keyed, OnUnknown::Hold).await?;
     }
-    match on_unknown {
-        OnUnknown::Retry if outcome.unknown().is_some() => {
-            reserve_unless_in_flight(keyed, on_unknown).await
-        }
-        OnUnknown::Retry | OnUnknown::Hold => Ok(outcome),
-    }
+    Ok(outcome)
+}
+
+/// Whether `on_unknown = "retry"` applies: the record is unknown, and no probe has found its key. A key that was found
+/// has probably run for this caller, although the probe could not rule out another one.
+fn may_run_again(keyed: &Keyed, outcome: &ReserveOutcome) -> bool {
+    let probes = &keyed.buffered.context.gateway.probes;
+    outcome.unknown().is_some_and(|identity| !probes.is_found(identity))
 }
 
 /// Reserves for a request that may be a read, such as a persisted GraphQL document. It neither waits nor probes,

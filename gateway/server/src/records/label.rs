@@ -62,7 +62,8 @@ pub(crate) struct Label {
     /// Whether the upstream got the key. If not, its absence from the upstream's files says nothing.
     pub(crate) is_forwarded: bool,
     /// Whether other callers have the same value of the route's scope: other tenants of a user, guests of a machine,
-    /// or accounts of an `optional_scope`. Releases up to 0.8.0 neither write nor read it.
+    /// or accounts of an `optional_scope`, even if this request names no account. Releases up to 0.8.0 neither write
+    /// nor read it.
     pub(crate) shares_scope: bool,
     /// For how long the record is kept once its outcome is known. In whole seconds, rounded up.
     pub(crate) retention: Duration,

@@ -32,7 +32,7 @@ pub(crate) fn label_of(keyed: &Keyed, key: &Key) -> Label {
         key: key_digest(&context.gateway.namespace, key.expose()),
         caller: plan.primary.scope,
         is_forwarded: is_forwarded(keyed),
-        shares_scope: plan.primary.has_tenant_or_guest || plan.primary.is_of_account,
+        shares_scope: plan.primary.has_tenant_or_guest || plan.has_optional_scope(),
         retention: plan.primary.retention,
         serial: None,
         kind: kind_digest(

@@ -151,6 +151,7 @@ pub(super) async fn probe_once(
                 operation = %context.operation(),
                 "the probe has found the key, but another caller, tenant or account may have chosen the same key, so the outcome stays unknown; resolve the key, and add {{scope}} to the probe if it lacks that"
             );
+            gateway.probes.mark_found(&subject.identity, subject.fence);
             Err(Inconclusive::NoScope)
         }
         Meaning::Definite(Resolution::Done(response)) => {

@@ -44,6 +44,8 @@ struct TableEntry {
     unknown: UnknownKey,
     /// `None` when its background probes have ended. Only then can it be evicted.
     origin: Option<Arc<Origin>>,
+    /// Whether a probe has found the key, but could not tell whose request that was.
+    is_found: bool,
 }
 
 /// A reservation whose background probes have not ended, with what they need.
@@ -156,7 +158,8 @@ impl ProbeTable {
         if origin.is_some() {
             self.entered.notify_one();
         }
-        entries.insert(identity, TableEntry { fence, unknown: unknown.clone(), origin });
+        let entry = TableEntry { fence, unknown: unknown.clone(), origin, is_found: false };
+        entries.insert(identity, entry);
         Some(unknown)
     }
 
@@ -189,6 +192,18 @@ impl ProbeTable {
         if let Some(entry) = self.lock().get_mut(identity).filter(|entry| entry.fence == fence) {
             entry.origin = None;
         }
+    }
+
+    /// Notes that a probe has found the key, although the outcome stays unknown.
+    pub(crate) fn mark_found(&self, identity: &Identity, fence: Fence) {
+        if let Some(entry) = self.lock().get_mut(identity).filter(|entry| entry.fence == fence) {
+            entry.is_found = true;
+        }
+    }
+
+    /// Whether the key's latest reservation in this table is [marked as found](Self::mark_found).
+    pub(crate) fn is_found(&self, identity: &Identity) -> bool {
+        self.lock().get(identity).is_some_and(|entry| entry.is_found)
     }
 
     pub(crate) fn leave(&self, identity: &Identity, fence: Fence) {
