@@ -36,13 +36,13 @@ const KINDS: [(&str, &str, u16); 7] = [
     ("in_progress", RUNNING, 409),
 ];
 
-/// How the names of the counted functions end. A buffer that grows counts as an allocation.
-const ALLOCATING: [&str; 3] = ["__rust_alloc", "__rust_alloc_zeroed", "__rust_realloc"];
-const READING_CLOCK: [&str; 1] = ["clock_gettime"];
+/// The names of the counted functions, where `*` stands for any text. A buffer that grows counts as an allocation.
+const ALLOCATING: [&str; 3] = ["*__rust_alloc", "*__rust_alloc_zeroed", "*__rust_realloc"];
+const READING_CLOCK: [&str; 1] = ["*clock_gettime"];
 /// The tasks of the client's connection and of the execution, and the task of the upstream connection.
 const REQUEST_TASKS: [&str; 2] = [
-    "task_tracker::TrackedFuture<F> as core::future::future::Future>::poll",
-    "client::conn::http1::upgrades::UpgradeableConnection<I,B> as core::future::future::Future>::poll",
+    "<tokio_util::task::task_tracker::TrackedFuture<*> as core::future::future::Future>::poll",
+    "<hyper::client::conn::http1::upgrades::UpgradeableConnection<*> as core::future::future::Future>::poll",
 ];
 
 const SETTINGS: &[(&str, &str)] = &[
@@ -172,7 +172,7 @@ fn calls_of(functions: &[&str], dump: &str) -> Result<Calls> {
         if let Some(name) = line.strip_prefix("cfn=") {
             // The C library's names have a version after `@`.
             let name = name.split('@').next().unwrap_or_default();
-            is_counted = functions.iter().any(|function| name.ends_with(function));
+            is_counted = functions.iter().any(|pattern| matches(pattern, name));
         } else if let Some(call) = line.strip_prefix("calls=").filter(|_| is_counted) {
             calls.count += call.split(' ').next().unwrap_or_default().parse::<u64>()?;
             let cost = lines.next().and_then(|line| line.split_whitespace().nth(1));
@@ -184,4 +184,10 @@ fn calls_of(functions: &[&str], dump: &str) -> Result<Calls> {
         "valgrind saw no call of {functions:?}. Is the gateway a debug build?"
     );
     Ok(calls)
+}
+
+fn matches(pattern: &str, name: &str) -> bool {
+    pattern
+        .split_once('*')
+        .is_some_and(|(start, end)| name.starts_with(start) && name.ends_with(end))
 }
