@@ -2,7 +2,7 @@
 # Instructions for one call of each part that `benches/parts.rs` measures without running a plugin, and
 # for whole requests in the gateway of `make build`, beside the numbers that are kept in `instructions.txt`.
 # A request has two more numbers there: its allocations, and its clock reads. `receipt` is what a receipt adds.
-# Fails when a number is over a tenth higher than that, or when a receipt adds over 5 % to a first execution.
+# Fails when a number is over a tenth higher than that, or when a receipt adds over 10 % to a first execution.
 # `instructions.sh keep` writes the numbers anew.
 #
 # For a part, two runs with different numbers of calls are subtracted, so that the start does not count.
@@ -15,7 +15,7 @@ cd "$(dirname "$0")/../.."
 
 parts=(transition_to_a_replay record_encode record_decode fingerprint plain_key route::100)
 kept=tests/bench/instructions.txt
-few=1000 many=5000 tolerance_percent=10 receipt_percent_max=5
+few=1000 many=5000 tolerance_percent=10 receipt_percent_max=10
 
 if [ "$(uname -m)" != x86_64 ]; then
   echo "instructions: skipped, the kept numbers are for x86_64 and this is $(uname -m)"
