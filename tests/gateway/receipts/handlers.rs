@@ -98,6 +98,30 @@ async fn an_emptied_store_gets_the_handlers_back_from_a_running_gateway() {
     assert!(is_sent_again(&other, &Shop::behind(&upstream), payment(KEY)).await);
 }
 
+/// The gateway learns only from its next check that Redis accepts writes again. Requests succeed before that.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn handlers_that_could_not_be_read_at_startup_count_from_the_first_request_after_an_outage() {
+    let World { gateway, upstream, store } = with_known_handler(StoreKind::Redis, policy).await;
+    let shop = Shop::behind(&upstream);
+    gateway.terminate().await;
+    // A list in their place makes the read fail.
+    let name = store.cli(&["KEYS", "*receipt-handlers*"]).trim().to_owned();
+    store.cli(&["RENAME", &name, "hidden"]);
+    store.cli(&["LPUSH", &name, "item"]);
+    let gateway = Gateway::start(&store, policy(&upstream)).await;
+
+    store.cli(&["CONFIG", "SET", "min-replicas-to-write", "1"]);
+    until("the gateway to notice the outage", async || {
+        assert_eq!(gateway.send(payment("refused")).await.status, 503);
+        (!gateway.is_ready().await).then_some(())
+    })
+    .await;
+    store.cli(&["CONFIG", "SET", "min-replicas-to-write", "0"]);
+    store.cli(&["RENAME", "hidden", &name]);
+
+    assert!(is_sent_again(&gateway, &shop, payment(KEY)).await);
+}
+
 /// Release 0.8.0 marked every record of a route with receipts in this way, and stored no handlers.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_record_in_doubt_is_sent_again_by_a_gateway_that_does_not_know_its_handler() {

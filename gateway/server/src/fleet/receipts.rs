@@ -22,8 +22,8 @@ use std::time::Duration;
 
 use oncegate_core::{Fence, Operation, Timestamp};
 use oncegate_policy::routes::{PolicySet, Route};
-use oncegate_store::Error;
 use oncegate_store::metadata_names::{RECEIPT_HANDLERS, RECEIPTS};
+use oncegate_store::{Error, ErrorKind};
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
@@ -94,10 +94,18 @@ impl ReceiptTrust {
     }
 
     /// Reads the known handlers if the store was unavailable at startup, so that they count from the first
-    /// request after its return.
-    pub(crate) async fn load(&self) {
-        if !self.is_loaded.load(Ordering::Relaxed) {
-            Box::pin(self.flush()).await;
+    /// request after its return. It does not ask for the store's health, which shows that return later.
+    ///
+    /// Fails if the store did not respond. A request must not begin then, because it could never be sent again.
+    pub(crate) async fn load(&self) -> Result<(), Error> {
+        let is_loaded = || self.is_loaded.load(Ordering::Relaxed);
+        if is_loaded() {
+            return Ok(());
+        }
+        match Box::pin(self.share_all()).await {
+            // Waiting would not repair a corrupt value, so requests go on, at most once.
+            Err(error) if !is_loaded() && error.kind() != ErrorKind::Corrupt => Err(error),
+            Ok(()) | Err(_) => Ok(()),
         }
     }
 

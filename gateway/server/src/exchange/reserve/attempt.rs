@@ -119,7 +119,7 @@ pub(crate) async fn reserve_all(
     let context = &keyed.buffered.context;
     let slot = admit(keyed).await?;
     if keyed.plan.receipts.is_some() {
-        context.gateway.fleet.receipts.load().await;
+        context.gateway.fleet.receipts.load().await.map_err(|error| ReserveError::of(&error))?;
     }
     let mut attempt = Attempt::new(keyed, on_unknown);
     let mut records = Vec::new();
