@@ -65,6 +65,7 @@ exceptions! {
     CredentialBecameScope: "reference/scopes.md", "a retry that finds only the credential's record gets 422";
     HeldForAccount: "reference/scopes.md", "If the caller is a credential that the route's authenticator does not know, a gateway with the old policy refuses the retry";
     HeldForTenant: "reference/overlaps.md", "A request in which an old rule finds such a record can get 422";
+    TenantRolledBack: "reference/scopes.md", "A retry can get the same 422 after a rollback";
     RecordOfUser: "reference/overlaps.md", "A caller of the route's `scope_fallback` who finds such a record gets 401";
     WrongSignature: "reference/overlaps.md", "with a wrong signature, the request is refused";
     Occupied: "reference/overlaps.md", "No request runs without a record of its own.";

@@ -63,6 +63,9 @@ pub(crate) fn judge_conflict(history: &History, attempt: &Attempt) -> Verdict {
             Outcome::Mismatch if finds_record_held_for_tenant(history, other, attempt) => {
                 Some(Verdict::Excepted(Exception::HeldForTenant))
             }
+            Outcome::Mismatch if has_lost_its_tenant(history, other, attempt) => {
+                Some(Verdict::Excepted(Exception::TenantRolledBack))
+            }
             Outcome::Held if !other.is_unknown() => continue,
             Outcome::Held if is_retry => Some(Verdict::Kept),
             Outcome::Held if may_share_record(history, other, attempt) => {
@@ -128,6 +131,36 @@ fn finds_record_held_for_tenant(history: &History, first: &Attempt, attempt: &At
                 && has_fewer_claims(&read.identity.caller, &written.identity.caller)
                 && without_details(&written.identity) == without_details(&read.identity)
                 && is_by_fewer_claims(history, &written.identity, &read.identity, true)
+        };
+        is_alive(history, first, written, attempt) && all_read.iter().any(is_held)
+    })
+}
+
+/// Whether a rollback has taken a claim of `first` from `attempt`, which then has its record, and looks like a request
+/// under an even shorter setting `tenant`. Any tenant of the user may be holding that record.
+fn has_lost_its_tenant(history: &History, first: &Attempt, attempt: &Attempt) -> bool {
+    let is_also_of_shorter_setting = |read: &Lookup<'_>| {
+        let (Scope::Users { issuer, claims }, Caller::User { tenant, .. }) =
+            (read.rule.scope, &read.identity.caller)
+        else {
+            return false;
+        };
+        let routes = history.deployments.iter().flat_map(|deployment| &deployment.policy.routes);
+        routes.filter_map(|route| Some(&route.guard.as_ref()?.rule)).any(|rule| {
+            let Scope::Users { issuer: of, claims: fewer } = rule.scope else { return false };
+            rule.operation == read.rule.operation
+                && of == issuer
+                && fewer < claims
+                && restricted(*tenant, fewer) == *tenant
+        })
+    };
+
+    let all_read = history.lookups(attempt);
+    history.lookups(first).iter().any(|written| {
+        let is_held = |read: &Lookup<'_>| {
+            has_fewer_claims(&read.identity.caller, &written.identity.caller)
+                && without_details(&written.identity) == without_details(&read.identity)
+                && is_also_of_shorter_setting(read)
         };
         is_alive(history, first, written, attempt) && all_read.iter().any(is_held)
     })

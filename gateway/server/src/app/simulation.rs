@@ -161,8 +161,8 @@ fn histories_of_policy_changes_keep_the_promises() {
     }
 }
 
-/// Rare histories that have shown a fault of the gateway. They keep their meaning as long as the steps of a seed stay
-/// the same.
+/// Rare histories that have shown a fault of the gateway or of the model. They keep their meaning as long as the steps
+/// of a seed stay the same.
 #[test]
 fn seeds_that_have_failed_keep_the_promises() {
     let seeds = [
@@ -184,6 +184,8 @@ fn seeds_that_have_failed_keep_the_promises() {
         179_940_406_605_499,
         179_940_644_109_091,
         179_940_707_905_955,
+        179_942_896_511_038,
+        179_942_896_511_345,
     ];
     let (_, failed) = run_all(&seeds);
     assert!(failed.is_empty(), "these seeds break a promise: {failed:?}");
