@@ -122,6 +122,28 @@ async fn handlers_that_could_not_be_read_at_startup_count_from_the_first_request
     assert!(is_sent_again(&gateway, &shop, payment(KEY)).await);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_request_does_not_begin_while_the_handlers_cannot_be_read() {
+    let World { gateway, upstream, store } = with_known_handler(StoreKind::Redis, policy).await;
+    let shop = Shop::behind(&upstream);
+    gateway.terminate().await;
+    // Redis has no rule that denies one key. So these patterns allow each key that differs from it somewhere.
+    let name = store.cli(&["KEYS", "*receipt-handlers*"]).trim().to_owned();
+    let other_keys: Vec<String> =
+        name.char_indices().map(|(at, letter)| format!("~{}[^\\{letter}]*", &name[..at])).collect();
+    let mut deny = vec!["ACL", "SETUSER", "default", "resetkeys"];
+    deny.extend(other_keys.iter().map(String::as_str));
+    assert_eq!(store.cli(&deny).trim(), "OK");
+    let gateway = Gateway::start(&store, policy(&upstream)).await;
+
+    let runs = upstream.runs();
+    assert_eq!(gateway.send(payment(KEY)).await.status, 503);
+    assert_eq!(upstream.runs(), runs);
+
+    store.cli(&["ACL", "SETUSER", "default", "allkeys"]);
+    assert!(is_sent_again(&gateway, &shop, payment(KEY)).await);
+}
+
 /// Release 0.8.0 marked every record of a route with receipts in this way, and stored no handlers.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_record_in_doubt_is_sent_again_by_a_gateway_that_does_not_know_its_handler() {
