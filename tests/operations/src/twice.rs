@@ -402,15 +402,20 @@ fn excuse_of_deployment(
     if by_its_rule().count() > 0 && identity != guard.rule.identity(&retry.request) {
         return Some(Exception::RolledBack);
     }
+    let is_over = first.at + guard.retention <= retry.at;
+    let by_retention = is_over.then_some(Exception::RolledBackRetention);
     if by_its_rule().all(|other| has_passed_by(history, first, other)) {
         if is_behind(history, first, later) {
             return Some(Exception::GatewayBehind);
         }
-        return was_rolled_back_before(history, first, later)
-            .then_some(Exception::RollbackUnderWay);
+        if was_rolled_back_before(history, first, later) {
+            return Some(Exception::RollbackUnderWay);
+        }
+        // The earlier operation's record may have expired. Then `first` has passed nothing by, and has its own.
+        return by_retention.filter(|_| by_its_rule().count() > 0);
     }
     if first.is_declined() && identity.as_ref().is_some_and(unverified::is_closed) {
         return Some(Exception::Declined);
     }
-    (first.at + guard.retention <= retry.at).then_some(Exception::RolledBackRetention)
+    by_retention
 }
