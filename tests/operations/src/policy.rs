@@ -105,6 +105,15 @@ impl Policy {
         self.route_for(endpoint)?.guard.as_ref()
     }
 
+    /// An endpoint that stands for the whole `match` of the route of `endpoint`. It is the pattern itself, with a
+    /// host that no other route has. `None` if another route takes that one.
+    pub(crate) fn typical_endpoint_beside(&self, endpoint: Endpoint) -> Option<Endpoint> {
+        let route = self.route_for(endpoint)?;
+        let Pattern { host, path, .. } = route.pattern;
+        let typical = Endpoint { host: host.unwrap_or_default(), path, ..endpoint };
+        std::ptr::eq(self.route_for(typical)?, route).then_some(typical)
+    }
+
     /// The guards of the other spellings of the path, and those whose pattern matches the path only as a variant.
     pub(crate) fn guards_for_other_spelling(&self, endpoint: Endpoint) -> Vec<&Guard> {
         let is_variant = |route: &&Route| {

@@ -186,13 +186,10 @@ fn excuse_of_removal(
     if forwarding().any(|later| is_behind(history, first, later)) {
         return Some(Exception::GatewayBehind);
     }
-    // A guard with `variants` is undone as a whole, even if the other spellings got it later than its path.
-    let path = Endpoint { path: "/pay", ..endpoint };
-    let is_of_path = endpoint.is_variant()
-        && own.policy.guard_for(path).is_some_and(|other| std::ptr::eq(other, guard));
+    // A guard is undone as a whole, even if this endpoint came to its route later.
+    let typical = own.policy.typical_endpoint_beside(endpoint);
     let undoes = |later| {
-        undoes_new_guard(history, later, endpoint)
-            || (is_of_path && undoes_new_guard(history, later, path))
+        [endpoint].into_iter().chain(typical).any(|it| undoes_new_guard(history, later, it))
     };
     if forwarding().any(undoes) {
         return Some(Exception::NewGuardUndone);
