@@ -5,7 +5,7 @@ use oncegate_test_support::receipts::{Shop, cut};
 use oncegate_test_support::wait::until;
 use oncegate_test_support::world::BODY;
 use oncegate_test_support::{
-    Gateway, Policy, Reply, Request, Response, Store, Upstream, World, case,
+    Gateway, Policy, Reply, Request, Response, Route, Store, Upstream, World, case,
 };
 
 use super::route;
@@ -93,5 +93,37 @@ case!(on all,
         assert_eq!(gateway.send(order().key("monday")).await.text(), first.text());
         assert_ne!(gateway.send(order().key("friday")).await.is_fresh(201).text(), first.text());
         assert_eq!(shop.orders(), 2);
+    }
+);
+
+case!(on all,
+    async fn a_new_store_does_not_give_a_retry_the_expired_receipt_of_another_account(kind) {
+        let upstream = Upstream::start().await;
+        let shop = Shop::behind(&upstream);
+        let old = "{ until = \"2099-01-01T00:00:00Z\", scope = \"shared\", retention = \"1s\" }";
+        let orders = route().set("key", "[\"body\"]").set("overlap", old);
+        let timer = Route::guarded("timer", "/timer").set("retention", "\"1s\"");
+        let policy = Policy::with(&upstream).fingerprint("body", &["path", "body"]);
+        let policy = policy.route(orders.scope_header("x-account")).route(timer);
+        let order_of = |account| order().header("x-account", account);
+        let store = Store::start(kind);
+        let gateway = Gateway::start(&store, &policy).await;
+        let of_ana = gateway.send(order_of("ana")).await;
+        let of_ben = gateway.send(order_of("ben")).await;
+        assert_ne!(of_ana.text(), of_ben.text());
+
+        let emptied = Store::start(kind);
+        let gateway = Gateway::start(&emptied, &policy).await;
+        let tick = || Request::post("/timer").key("tick");
+        gateway.send(tick()).await;
+        until("the store to be older than the old rule's retention", async || {
+            (gateway.send(tick()).await.outcome() != Some("replayed")).then_some(())
+        })
+        .await;
+
+        let orders = shop.orders();
+        assert_eq!(gateway.send(order_of("ben")).await.text(), of_ben.text());
+        assert_eq!(gateway.send(order_of("ana")).await.text(), of_ana.text());
+        assert_eq!(shop.orders(), orders);
     }
 );

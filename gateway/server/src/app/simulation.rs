@@ -188,6 +188,7 @@ fn seeds_that_have_failed_keep_the_promises() {
         179_942_896_511_345,
         179_944_040_201_840,
         179_944_040_205_209,
+        179_944_040_218_489,
     ];
     let (_, failed) = run_all(&seeds);
     assert!(failed.is_empty(), "these seeds break a promise: {failed:?}");

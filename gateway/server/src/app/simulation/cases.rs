@@ -770,3 +770,22 @@ fn the_retry_of_a_key_gets_its_own_receipt_and_not_that_of_equal_content() {
         assert_eq!(world.attempt(REQUEST).await, Outcome::Replayed { execution, by_receipt: true });
     });
 }
+
+#[test]
+fn another_account_does_not_get_the_receipt_of_an_old_rule_after_its_shorter_retention() {
+    case(async |world| {
+        let with = |scope, retention| Guard {
+            has_receipts: true,
+            retention,
+            ..guard(&[KeySource::Content], scope, &[])
+        };
+        world.serve(with(users(0), 10 * MINUTE)).await;
+        world.store_other_request().await;
+        world.serve(with(ACCOUNT, 3 * DAY)).await;
+        world.expect_execution(REQUEST).await;
+        world.pass(15 * MINUTE).await;
+
+        world.expect_other_execution(Request { account: Some("ben"), ..REQUEST }).await;
+        world.expect_replay(REQUEST).await;
+    });
+}

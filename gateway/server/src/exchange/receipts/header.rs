@@ -4,7 +4,7 @@
 //! A key that is derived from the content may be sent again on purpose after its retention, while the upstream
 //! still has the key's receipt. So each execution of such a key has a random *serial*, which gives it a second
 //! receipt. A response that confirms only the key's receipt is from another execution. A deliberate repeat is then
-//! sent again with only the serial's receipt.
+//! sent again without the key's receipt.
 //!
 //! The key's receipt is sent too, because 0.4.0 and a gateway with a new store look for no other.
 
@@ -37,20 +37,13 @@ pub(super) enum Confirmation {
 
 /// The serial of a new execution, if its key needs one.
 pub(crate) fn new_serial(keyed: &Keyed) -> Option<Serial> {
-    keyed.plan.receipts.as_ref()?.content_retention().map(|_| rand::random())
+    keyed.plan.receipts.as_ref()?.has_content_key().then(rand::random)
 }
 
 /// Adds the header to the upstream request, if it has receipts.
 pub(crate) fn attach(keyed: &mut Keyed, serials: &[Serial]) {
     let Some(receipts) = &keyed.plan.receipts else { return };
-    let value = value_of(keyed, serials, receipts.list.iter().collect());
-    keyed.buffered.parts.headers.insert(headers::RECEIPT, value);
-}
-
-/// As `attach`, for a deliberate repeat: leaves out the receipts of keys that are derived from the content.
-pub(super) fn attach_for_repeat(keyed: &mut Keyed, serials: &[Serial]) {
-    let of_ids = keyed.plan.receipts.iter().flat_map(|receipts| receipts.of_ids());
-    let value = value_of(keyed, serials, of_ids.collect());
+    let value = value_of(keyed, serials, &receipts.list);
     keyed.buffered.parts.headers.insert(headers::RECEIPT, value);
 }
 
@@ -98,7 +91,7 @@ pub(super) fn confirmation(
     found
 }
 
-fn value_of(keyed: &Keyed, serials: &[Serial], of_key: Vec<&Receipt>) -> HeaderValue {
+fn value_of(keyed: &Keyed, serials: &[Serial], of_key: &[Receipt]) -> HeaderValue {
     // Each receipt has 64 digits, a dot, 64 digits and a separator of two bytes.
     let mut text = String::with_capacity(131 * (serials.len() + of_key.len()));
     let mut add = |id: &str, digest: &[u8]| {

@@ -13,7 +13,7 @@ use http::header::RETRY_AFTER;
 use oncegate_core::backoff::Backoff;
 use oncegate_core::{Meaning, Proof, UnknownReason};
 
-use super::header::{Confirmation, attach_for_repeat, confirmation, is_confirmed};
+use super::header::{Confirmation, attach, confirmation, is_confirmed};
 use super::todays_route::may_resend_now;
 use crate::base::problem::Problem;
 use crate::exchange::execution::permit::Dispatched;
@@ -32,8 +32,6 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(125), Duration::from
 pub(crate) struct Resends {
     count: u32,
     timeouts: u32,
-    /// Whether this request is a deliberate repeat: the key's receipt is that of an earlier execution.
-    is_repeat: bool,
 }
 
 /// Whether the request has a receipt that `sent` does not confirm.
@@ -66,16 +64,15 @@ impl Resends {
                     permit.drop_serials();
                     continue;
                 }
-                Some(Confirmation::OtherExecution) if !self.is_repeat => {}
-                Some(Confirmation::OtherExecution | Confirmation::Missing) | None => {
+                Some(Confirmation::OtherExecution) => {}
+                Some(Confirmation::Missing) | None => {
                     return Ok(self.unconfirmed(keyed, permit, sent).await);
                 }
             }
-            // The upstream has the key's receipt from another execution. Either send the request again without
-            // that receipt, or accept the response as this request's in the next pass of the loop.
-            if permit.renewing(pin!(is_deliberate_repeat(keyed))).await? {
-                self.is_repeat = true;
-                attach_for_repeat(keyed, serials);
+            // The upstream has a key's receipt from another execution. Either send the request again without the
+            // receipts that have expired, or accept the response as this request's in the next pass of the loop.
+            if permit.renewing(pin!(drop_expired_receipts(keyed))).await? {
+                attach(keyed, serials);
                 return Ok(None);
             }
             permit.drop_serials();
@@ -161,13 +158,13 @@ fn has_record_of_other_request(keyed: &Keyed, permit: &Dispatched) -> bool {
     })
 }
 
-/// Whether a request must run although the upstream has its key's receipt from another execution.
-async fn is_deliberate_repeat(keyed: &Keyed) -> Result<bool, Problem> {
-    let retention = keyed.plan.receipts.as_ref().and_then(|receipts| receipts.content_retention());
-    let Some(retention) = retention else { return Ok(false) };
-    // The key had no record. That proves the end of its retention only if the store is at least that old.
+/// Drops the receipts of keys from the content that are certain to be past their retention. Returns whether there
+/// was one. During an overlap each rule has its own retention, and an old rule's receipt may be another caller's.
+async fn drop_expired_receipts(keyed: &mut Keyed) -> Result<bool, Problem> {
+    // A key had no record. That proves the end of its retention only if the store is at least that old.
     let age = keyed.buffered.context.gateway.fleet.history.store_age().await;
-    Ok(age.or(Err(Problem::Unconfirmed))? >= retention)
+    let age = age.or(Err(Problem::Unconfirmed))?;
+    Ok(keyed.plan.receipts.as_mut().is_some_and(|receipts| receipts.drop_expired_after(age)))
 }
 
 /// Judges an attempt by its transport. `Break` has the doubt that another attempt could resolve, if there is one.

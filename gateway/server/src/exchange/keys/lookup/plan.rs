@@ -81,9 +81,20 @@ pub(crate) struct Receipts {
 }
 
 impl Receipts {
-    /// The longest retention of its keys that are made from the content, if there are any.
-    pub(crate) fn content_retention(&self) -> Option<Duration> {
-        self.list.iter().filter_map(|receipt| receipt.content_retention).max()
+    /// Whether one of its keys is made from the content.
+    pub(crate) fn has_content_key(&self) -> bool {
+        self.list.iter().any(|receipt| receipt.content_retention.is_some())
+    }
+
+    /// Drops the receipts of keys from the content whose retention is at most `time`. Returns whether there was one.
+    /// If several rules give one id, the longest retention counts.
+    pub(crate) fn drop_expired_after(&mut self, time: Duration) -> bool {
+        let is_live = |receipt: &&Receipt| receipt.content_retention.is_none_or(|kept| time < kept);
+        let live: Vec<Identity> = self.list.iter().filter(is_live).map(|it| it.id).collect();
+
+        let count = self.list.len();
+        self.list.retain(|receipt| live.contains(&receipt.id));
+        self.list.len() < count
     }
 
     /// The receipts of its keys that are ids. During an overlap, a request can have keys of both kinds.
