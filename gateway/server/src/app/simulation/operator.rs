@@ -4,6 +4,7 @@ use oncegate_config::layers::Environment;
 use oncegate_operations::{Deployment, Fault};
 use oncegate_policy::loading::{Draft, LoadedConfig};
 use oncegate_rules::history::KeyHistory;
+use oncegate_rules::stored::policy_history::ACTIVE_WINDOW;
 
 use super::edits;
 use super::node::Node;
@@ -19,6 +20,7 @@ use crate::overlaps::{Digests, carry_over, history_of_files};
 const EDITS_TRIED_MAX: usize = 20;
 const COMMAND: &str = "oncegate overlap --config";
 const LOSES_GUARD: &str = "would lose its guard";
+const TOO_WIDE: &str = "would be wider than the rule that served";
 /// How often the operator follows the advice about removed guards, for one file and one gateway.
 const SHADOW_STEPS_MAX: usize = 3;
 
@@ -177,12 +179,29 @@ impl World<'_> {
             return Err(self.fail(Fault::DeadEnd, "the refusal has no advice".to_owned()));
         }
 
-        self.overlap(if way == Way::Reload { Against::Gateway(member) } else { Against::Store })
-            .await?;
-        match self.offer(member, way).await {
+        let against = if way == Way::Reload { Against::Gateway(member) } else { Against::Store };
+        // The command also keeps what a replaced policy needs. That can be too much once the policy counts as stopped.
+        let may_become_too_wide = self.has_just_replaced_policy();
+        self.overlap(against).await?;
+        let mut result = self.offer(member, way).await;
+        if may_become_too_wide && result.as_ref().is_err_and(|refusal| refusal.contains(TOO_WIDE)) {
+            self.tally.count("advice: once more, after a policy has stopped");
+            self.overlap(against).await?;
+            result = self.offer(member, way).await;
+        }
+        match result {
             Ok(()) => Ok(None),
             Err(_) => Err(self.fail(Fault::DeadEnd, "the advice did not help".to_owned())),
         }
+    }
+
+    /// Whether a policy that no gateway has any more still counts as active.
+    fn has_just_replaced_policy(&self) -> bool {
+        let is_served = |file| self.members.iter().any(|member| member.file.number == file);
+        self.history.deployments.iter().any(|earlier| {
+            !is_served(earlier.file)
+                && earlier.ended.is_some_and(|ended| clock::seconds() <= ended + ACTIVE_WINDOW)
+        })
     }
 
     /// Follows the advice about removed guards: gives one gateway a file in which these requests are in shadow mode.
