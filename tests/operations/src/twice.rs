@@ -53,6 +53,7 @@ pub(crate) fn judge_refusal(history: &History, attempt: &Attempt) -> Verdict {
             lookup.identity.caller.is_verified()
                 && lookup.rule.identity(request).as_ref() == Some(&lookup.identity)
                 && excuse_of_record(history, first, lookup, attempt).is_none()
+                && !is_dropped_by_rollback(history, first, lookup, attempt)
         };
         if excuse(history, first, attempt).is_some() {
             Verdict::Kept
@@ -63,6 +64,23 @@ pub(crate) fn judge_refusal(history: &History, attempt: &Attempt) -> Verdict {
         }
     };
     executions_before(history, attempt).map(verdict).max().unwrap_or(Verdict::Kept)
+}
+
+/// Whether a rollback since `first` has removed the rule of this `lookup`, and the retry's gateway still lacks it. Only
+/// the restored rule then protects the retry, and that rule may not verify its caller.
+fn is_dropped_by_rollback(
+    history: &History,
+    first: &Attempt,
+    lookup: &Lookup<'_>,
+    retry: &Attempt,
+) -> bool {
+    let own = &history.deployments[first.deployment];
+    let drops_rule = |later: &Deployment| {
+        let guard = later.policy.guard_for(first.request.endpoint);
+        later.file < own.file && guard.is_some_and(|guard| guard.rule != *lookup.rule)
+    };
+    history.served_since(first).any(drops_rule)
+        && history.lookups(retry).iter().all(|other| other.identity != lookup.identity)
 }
 
 /// Why a route may refuse a caller of its `scope_fallback`, whom another rule may know as a user.

@@ -189,6 +189,8 @@ fn seeds_that_have_failed_keep_the_promises() {
         179_944_040_201_840,
         179_944_040_205_209,
         179_944_040_218_489,
+        179_945_828_701_913,
+        179_945_828_713_468,
     ];
     let (_, failed) = run_all(&seeds);
     assert!(failed.is_empty(), "these seeds break a promise: {failed:?}");
