@@ -243,9 +243,9 @@ impl History {
     /// another one makes another rule.
     pub(crate) fn has_served_before_overlap(&self, old: &Rule) -> bool {
         let is_version = |rule: &Rule| {
-            // A further plugin makes another rule too.
+            // A further plugin that derives keys makes another rule too.
             old.repeats(rule)
-                && old.keys.len() == rule.keys.len()
+                && old.keys[rule.keys.len()..].iter().all(|source| source.is_sent())
                 && rule.fingerprint == old.fingerprint
                 && (rule.fallback.is_empty() || rule.fallback == old.fallback)
         };

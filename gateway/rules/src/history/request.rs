@@ -89,6 +89,21 @@ impl<'a, 'r> RequestHistory<'a, 'r> {
         !had_request_then && !self.routes.iter().any(may_have_owned_rule)
     }
 
+    /// An overlap without `key` gets each plugin that its route appends. Returns such a `rule` with the plugins with
+    /// which it has served. `None` if it has served as it is, or not at all.
+    pub(crate) fn without_appended_plugins(&self, rule: &Rule) -> Option<Rule> {
+        let known = || {
+            let policies = self.history.policies.iter();
+            policies.flat_map(|it| it.routes_with(&rule.operation)).flat_map(RouteRules::all)
+        };
+        if known().any(|served| rule.repeats(served)) {
+            return None;
+        }
+        known().filter(|served| rule.key.has_more_plugins_than(&served.key)).find_map(|served| {
+            Some(Rule { key: served.key.clone(), ..rule.clone() }).filter(|it| it.repeats(served))
+        })
+    }
+
     /// Returns the version of `rule` that `route` had, if the route's own records were made by it. That is so for
     /// the route's own rule. It is also so for an overlap that differs from the own rule only in the fingerprint,
     /// because the route's records then get the old fingerprint.

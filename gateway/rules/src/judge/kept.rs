@@ -106,7 +106,11 @@ impl Case<'_, '_> {
     /// The first way in which the change makes an overlap of the new route too wide or too short for this request.
     pub(super) fn flaw_of(&self, overlap: &Overlap, samples: &Samples) -> Option<Flaw> {
         let has_fallback = !self.guard.overlap.rules()[overlap.position].fallback().is_empty();
-        self.excess_of(&overlap.rule, has_fallback, samples)
+        // Appended plugins leave the earlier keys as they are, so the rule's growth does the same harm as without them.
+        let as_served = Some(&overlap.rule)
+            .filter(|rule| self.rules.own.may_be_misled_by(rule))
+            .and_then(|rule| self.before.without_appended_plugins(rule));
+        self.excess_of(as_served.as_ref().unwrap_or(&overlap.rule), has_fallback, samples)
             .or_else(|| self.shortfall_of(&overlap.rule))
     }
 

@@ -45,6 +45,23 @@ fn an_overlap_is_too_wide_only_if_it_can_mistake_a_request() {
 }
 
 #[test]
+fn an_appended_plugin_does_not_hide_that_an_overlap_grows() {
+    let flaw = |first: &[&str], overlap: &str, further: &[&str]| {
+        let after = policy(&[&[r#"key = ["content", "client"]"#, overlap], further].concat());
+        let history =
+            gateway(&[(&[first, &[CONTENT_KEY]].concat(), HOUR)], &[CONTENT_KEY, overlap]);
+        with_verdict(history, &after, |verdict| verdict.flaws.values().next().cloned())
+    };
+    let of_shared = |further| flaw(&[SHARED], OF_SHARED, further);
+    assert_eq!(of_shared(&[]), None);
+    assert_eq!(of_shared(&[ALL_PATHS]), Some(Flaw::FurtherRequests("POST /{resource}".to_owned())));
+    assert_eq!(of_shared(&[LONGER]), Some(Flaw::TooLong(retention(3, 1))));
+
+    let renamed = r#"overlap = { until = "2030-01-20T00:00:00Z", operation = "charge" }"#;
+    assert_eq!(flaw(&[r#"operation = "charge""#], renamed, &[ALL_PATHS]), None);
+}
+
+#[test]
 fn a_fallback_gives_a_shared_scope_no_further_callers() {
     let overlap = OF_SHARED.replace(" }", r#", scope_fallback = ["X-Api-Key"] }"#);
     with_verdict(file(&[SHARED]), &policy(&[&overlap]), |verdict| {
