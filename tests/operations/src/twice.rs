@@ -209,7 +209,10 @@ fn excuse_of_removal(
     let undoes = |later| {
         [endpoint].into_iter().chain(typical).any(|it| undoes_new_guard(history, later, it))
     };
-    if forwarding().any(undoes) {
+    // The policy may have been edited since, while another gateway still had the guard.
+    let since = forwarding().map(|later| handled_since(history, later, endpoint)).min()?;
+    let since_removal = history.deployments.iter().filter(|later| since <= later.began);
+    if since_removal.filter(|later| later.policy.forwards(endpoint)).any(undoes) {
         return Some(Exception::NewGuardUndone);
     }
     forwarding().any(|later| began_on_empty_store(history, later)).then_some(Exception::EmptyStore)

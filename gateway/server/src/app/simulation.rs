@@ -192,6 +192,7 @@ fn seeds_that_have_failed_keep_the_promises() {
         179_945_828_701_913,
         179_945_828_713_468,
         179_949_474_200_819,
+        179_951_515_309_594,
     ];
     let (_, failed) = run_all(&seeds);
     assert!(failed.is_empty(), "these seeds break a promise: {failed:?}");
