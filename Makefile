@@ -156,8 +156,9 @@ simulation: setup-run
 	@set -o pipefail; ONCEGATE_SEED=$(SEED) ONCEGATE_FIRST_SEED=$(or $(FIRST_SEED),$$(date +%s)00000) ONCEGATE_HISTORIES=$(or $(HISTORIES),20000) $(SIMULATE) histories_of_policy | sed -n '1,/^histories: /p'
 
 # New seeds of the simulation until the time is over: make soak SECONDS=60
+# Last line: `seeds: N to N: N in all, no promise broken`.
 soak: setup-run
-	ONCEGATE_SOAK_SECONDS=$(or $(SECONDS),60) $(CARGO) test --locked --workspace --lib new_seeds -- --nocapture
+	@set -o pipefail; ONCEGATE_SOAK_SECONDS=$(or $(SECONDS),60) $(CARGO) test --locked --workspace --lib --quiet new_seeds -- --nocapture | sed -n '1,/^seeds: /p'
 
 # Generated guests against the plugin host: make fuzz-guests N=100000 SEED=1
 fuzz-guests: setup-plugins
