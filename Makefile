@@ -169,8 +169,11 @@ edge: setup-test setup-edge build
 	@$(BUILT)/harness edge
 
 # Malformed input for every parser of untrusted data: make fuzz N=100000
+# Last line: `fuzz: N passed, 0 failed`.
 fuzz: setup-test
-	PROPTEST_CASES=$(or $(N),100000) $(CARGO) test $(CHECKED) --locked --workspace --no-fail-fast fuzz_
+	@mkdir -p $(BUILT)
+	set -o pipefail; PROPTEST_CASES=$(or $(N),100000) $(CARGO) test $(CHECKED) --locked --workspace --no-fail-fast fuzz_ | tee $(BUILT)/fuzz.log
+	@awk '/^test result: / { passed += $$4; failed += $$6 } END { print "fuzz:", passed, "passed,", failed, "failed" }' $(BUILT)/fuzz.log
 
 # Thirty seconds of load with one reload after the other and plugin swaps in between.
 load: setup-test build
