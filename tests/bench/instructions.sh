@@ -1,13 +1,12 @@
 #!/usr/bin/env bash
 # Instructions for one call of each part that `benches/parts.rs` measures without running a plugin, and
 # for whole requests in the gateway of `make build`, beside the numbers that are kept in `instructions.txt`.
-# A request has two more numbers there: its allocations, and its clock reads. `receipt` is what a receipt adds.
+# A request has two more numbers there: its allocations, and its clock reads.
 # Fails when a number is over a tenth higher than that, or when a receipt adds over 10 % to a first execution.
 # `instructions.sh keep` writes the numbers anew.
 #
 # For a part, two runs with different numbers of calls are subtracted, so that the start does not count.
-# Parts vary by up to 3 %, since maps have other seeds in every process. Run this on an idle machine:
-# on a busy one, timers add up to 5 % to the instructions of a request, and over 10 % to its allocations.
+# Parts vary by up to 3 %, since maps have other seeds in every process.
 # valgrind shows every program the same processor, so the model hardly matters; the compiler does, and
 # rust-toolchain.toml pins it.
 set -euo pipefail
@@ -73,7 +72,7 @@ echo "$measured" | awk -v tolerance=$tolerance_percent -v receipt_max=$receipt_p
   }
   END {
     renew = "`make bench-instructions KEEP=keep`"
-    receipt = 100 * now["receipt"] / now["request::first"]
+    receipt = 100 * (now["request::with_receipt"] / now["request::first"] - 1)
     printf "instructions: a receipt adds %+.1f %% to a first execution, at most %d %%\n", receipt, receipt_max
     if (new) print "instructions: nothing is kept for:" new ". Keep that by " renew
     if (cheap) print "instructions: cheaper than what is kept:" cheap ". Keep that by " renew

@@ -1,18 +1,18 @@
-//! Counts the CPU instructions, allocations and clock reads of whole requests with valgrind, in all threads
-//! of a gateway. Those of its libraries are included.
+//! Counts the CPU instructions, allocations and clock reads of whole requests with valgrind, including those
+//! of the gateway's libraries.
 //!
-//! Requests are sequential, so each takes the same steps on any machine. Timers can only add to a count, so
-//! the minimum of several turns is used.
+//! Only the thread that serves the requests is counted. The background work runs on other threads, and its
+//! share would grow on a slow or busy machine.
 //!
-//! What remains of the timers varies by about as much as a receipt costs. So that cost is measured only in the
-//! tasks that handle a request's headers, where no timer runs.
+//! Requests are sequential, so each takes the same steps on any machine. Opening a connection or a timer that
+//! fires can only add to a count, so the minimum of several turns is used.
 
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 use std::thread::sleep;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 
 use crate::gateway::{self, Setup};
 use crate::load::LoadRun;
@@ -21,6 +21,8 @@ use crate::process::{LOOK_EVERY, Process};
 
 const REQUESTS: u64 = 100;
 const TURNS: usize = 3;
+/// The beginning of the names of valgrind's files.
+const COUNTS: &str = "counts";
 const ONE_BY_ONE: &str = "--connections 1 --seconds 300";
 /// An operation that runs for longer than the count takes.
 const RUNNING: &str = "--keys known --known 1 --path /slowest?seconds=600";
@@ -36,14 +38,11 @@ const KINDS: [(&str, &str, u16); 7] = [
     ("in_progress", RUNNING, 409),
 ];
 
-/// The names of the counted functions, where `*` stands for any text. A buffer that grows counts as an allocation.
-const ALLOCATING: [&str; 3] = ["*__rust_alloc", "*__rust_alloc_zeroed", "*__rust_realloc"];
-const READING_CLOCK: [&str; 1] = ["*clock_gettime"];
-/// The tasks of the client's connection and of the execution, and the task of the upstream connection.
-const REQUEST_TASKS: [&str; 2] = [
-    "<tokio_util::task::task_tracker::TrackedFuture<*> as core::future::future::Future>::poll",
-    "<hyper::client::conn::http1::upgrades::UpgradeableConnection<*> as core::future::future::Future>::poll",
-];
+/// How the names of the counted functions end. A buffer that grows counts as an allocation.
+const ALLOCATING: [&str; 3] = ["__rust_alloc", "__rust_alloc_zeroed", "__rust_realloc"];
+const READING_CLOCK: [&str; 1] = ["clock_gettime"];
+/// A module that only the thread of the requests uses, because the admin API gets no calls here.
+const SERVING: &str = "hyper::server::conn::http1";
 
 const SETTINGS: &[(&str, &str)] = &[
     // valgrind cannot reserve the address space for more instances.
@@ -51,13 +50,14 @@ const SETTINGS: &[(&str, &str)] = &[
     ("ONCEGATE_PLUGIN_LIMITS__COMPILE_TIME", "10m"),
     ("ONCEGATE_PLUGIN_LIMITS__WALL_TIME", "10s"),
     ("ONCEGATE_STORE__TIMEOUT", "10s"),
+    // All requests are then in the counts of one thread.
+    ("ONCEGATE_LISTENER__THREADS", "1"),
 ];
 
 pub(crate) fn print(scratch: &Path) -> Result<()> {
     let upstream = nginx::upstream(scratch)?;
     let redis = oncegate_test_support::redis::RedisServer::start();
-    let counts = scratch.join("counts").display().to_string();
-    let to_file = format!("--callgrind-out-file={counts}");
+    let to_file = format!("--callgrind-out-file={}", scratch.join(COUNTS).display());
     let setup = Setup {
         name: "counted",
         store: &redis.url(),
@@ -72,6 +72,7 @@ pub(crate) fn print(scratch: &Path) -> Result<()> {
             "--tool=callgrind",
             "--instr-atstart=no",
             "--compress-strings=no",
+            "--separate-threads=yes",
             &to_file,
         ],
         ..Setup::default()
@@ -91,14 +92,13 @@ pub(crate) fn print(scratch: &Path) -> Result<()> {
             let load = format!("{load} {ONE_BY_ONE} --requests {REQUESTS}");
             LoadRun::start(gateway, &load)?.answered(status).context(name)?;
             tell_valgrind(gateway, "dump")?;
-            let counted = counts_in(&read_dump(&counts, dumps)?)?;
+            let counted = counts_in(&read_dump(scratch, dumps)?)?;
             least = std::array::from_fn(|n| least[n].min(counted[n]));
         }
         let [instructions, allocations, clock_reads] =
             least.map(|count| (count + REQUESTS / 2) / REQUESTS);
         println!("request::{name} {instructions} {allocations} {clock_reads}");
     }
-    println!("receipt {}", added_by_receipt(&counts)?);
     // After a fallback, the count would be that of another kind of request.
     let log = fs::read_to_string(scratch.join("counted.log"))?;
     ensure!(!log.contains("Idempotency-Receipt"), "the receipts were not confirmed:\n{log}");
@@ -129,65 +129,43 @@ fn tell_valgrind(gateway: &Process, command: &str) -> Result<()> {
     Ok(())
 }
 
-/// A dump has the counts since the dump before it. The first has the number 1.
-fn read_dump(counts: &str, number: usize) -> Result<String> {
-    fs::read_to_string(format!("{counts}.{number}")).context("valgrind wrote no counts")
+/// Reads the counts of the thread that serves the requests.
+///
+/// A dump has the counts since the dump before it, and the first has the number 1. It is one file for each
+/// thread, named `counts.NUMBER-THREAD`.
+fn read_dump(scratch: &Path, number: usize) -> Result<String> {
+    let prefix = format!("{COUNTS}.{number}-");
+    for entry in fs::read_dir(scratch)? {
+        let entry = entry?;
+        if entry.file_name().to_string_lossy().starts_with(&prefix) {
+            let dump = fs::read_to_string(entry.path())?;
+            if dump.contains(SERVING) {
+                return Ok(dump);
+            }
+        }
+    }
+    bail!("valgrind saw no thread call {SERVING}. Is the gateway a debug build?")
 }
 
 /// Instructions, allocations and clock reads.
 fn counts_in(dump: &str) -> Result<[u64; 3]> {
     let total = dump.lines().find_map(|line| line.strip_prefix("totals: "));
     let total = total.context("valgrind's counts have no total")?.trim().parse()?;
-    Ok([total, calls_of(&ALLOCATING, dump)?.count, calls_of(&READING_CLOCK, dump)?.count])
+    Ok([total, calls_of(&ALLOCATING, dump)?, calls_of(&READING_CLOCK, dump)?])
 }
 
-/// The instructions that a receipt adds to one first execution.
-fn added_by_receipt(counts: &str) -> Result<u64> {
-    let in_request_tasks = |name: &str| -> Result<u64> {
-        let kind = KINDS.iter().position(|(it, ..)| *it == name).context("an unknown kind")?;
-        let mut least = u64::MAX;
-        for turn in 1..=TURNS {
-            let dump = read_dump(counts, kind * TURNS + turn)?;
-            let tasks = REQUEST_TASKS.iter().map(|task| Ok(calls_of(&[task], &dump)?.instructions));
-            least = least.min(tasks.sum::<Result<u64>>()?);
-        }
-        Ok(least / REQUESTS)
-    };
-    let added = in_request_tasks("with_receipt")?.checked_sub(in_request_tasks("first")?);
-    added.context("a request with a receipt was cheaper than one without")
-}
-
-#[derive(Default)]
-struct Calls {
-    count: u64,
-    /// Includes the functions that are called in turn.
-    instructions: u64,
-}
-
-/// In a dump, `cfn=NAME` names a called function. `calls=COUNT POSITION` and `POSITION INSTRUCTIONS` follow it.
-fn calls_of(functions: &[&str], dump: &str) -> Result<Calls> {
-    let (mut calls, mut is_counted) = (Calls::default(), false);
-    let mut lines = dump.lines();
-    while let Some(line) = lines.next() {
+/// In a dump, `cfn=NAME` names a called function, and `calls=COUNT POSITION` follows it.
+fn calls_of(functions: &[&str], dump: &str) -> Result<u64> {
+    let (mut calls, mut is_counted) = (0, false);
+    for line in dump.lines() {
         if let Some(name) = line.strip_prefix("cfn=") {
             // The C library's names have a version after `@`.
             let name = name.split('@').next().unwrap_or_default();
-            is_counted = functions.iter().any(|pattern| matches(pattern, name));
+            is_counted = functions.iter().any(|ending| name.ends_with(ending));
         } else if let Some(call) = line.strip_prefix("calls=").filter(|_| is_counted) {
-            calls.count += call.split(' ').next().unwrap_or_default().parse::<u64>()?;
-            let cost = lines.next().and_then(|line| line.split_whitespace().nth(1));
-            calls.instructions += cost.unwrap_or("0").parse::<u64>()?;
+            calls += call.split(' ').next().unwrap_or_default().parse::<u64>()?;
         }
     }
-    ensure!(
-        calls.count > 0,
-        "valgrind saw no call of {functions:?}. Is the gateway a debug build?"
-    );
+    ensure!(calls > 0, "valgrind saw no call of {functions:?}. Is the gateway a debug build?");
     Ok(calls)
-}
-
-fn matches(pattern: &str, name: &str) -> bool {
-    pattern
-        .split_once('*')
-        .is_some_and(|(start, end)| name.starts_with(start) && name.ends_with(end))
 }
